@@ -17,6 +17,7 @@ from unittest.mock import patch
 
 import pytest
 
+from tars_settings import Fleet
 from tars_settings.config import resolve_config
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
@@ -31,7 +32,7 @@ from tests.support.aedes import GUEST_PASSWORD, PASSWORD, Redis, SpreadTrial, ae
 from tests.support.clusters import Cluster, replace_all
 from tests.support.command_line import Person
 from tests.support.failover_trial import IDLE_SERVICE, SERVICE, UNAVAILABLE
-from tests.support.large_reads import check_large_reads
+from tests.support.large_reads import check_large_reads, is_broker_late
 from tests.support.servers import forward_to_broker, serve
 from tests.support.waiting import wait_until
 
@@ -240,6 +241,13 @@ def test_a_read_only_user_reads_what_the_worker_holds(trial: SpreadTrial) -> Non
         assert guest.read("get", f"{SERVICE}@pi-0", "mark_0") == 1
 
 
+def test_no_node_is_taken_to_be_late(trial: SpreadTrial) -> None:
+    for number, node in enumerate(trial.cluster.nodes):
+        with patch.dict(os.environ, trial.operator(f"new-{number}", node.url).environment), Fleet() as fleet:
+            assert len(fleet.workers()) == WORKERS
+            assert not is_broker_late(fleet)
+
+
 def test_retained_messages_precede_the_next_acknowledgement(cluster: Cluster) -> None:
     """Otherwise a catch-up that restarts mistakes the end marker of its earlier attempt for its own."""
     topic = "system/config/robot/test"
@@ -285,7 +293,10 @@ def test_a_client_that_got_a_will_of_a_hung_node_gets_its_later_messages(cluster
         wait_until(lambda: receives(subscriber, later))
 
 
-def test_an_operator_sees_1500_workers_even_if_the_trust_document_is_lost(cluster: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("count", [6, 1500])
+def test_an_operator_sees_all_workers_even_if_the_trust_document_is_lost(
+    cluster: Cluster, tmp_path: Path, count: int
+) -> None:
     with patch.dict(os.environ, TARS_SETTINGS_STATE_DIR=str(tmp_path / "operator")):
         broker = {"TARS_SETTINGS_BROKER": cluster.url}  # `create_fleet` returns it without the password.
-        check_large_reads(resolve_config({}, os.environ | create_fleet(cluster.url).environment | broker), 1500)
+        check_large_reads(resolve_config({}, os.environ | create_fleet(cluster.url).environment | broker), count)

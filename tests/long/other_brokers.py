@@ -17,7 +17,7 @@ from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.live.live import Live
 from tests.support.brokers import Mosquitto
-from tests.support.large_reads import check_large_reads
+from tests.support.large_reads import check_large_reads, is_broker_late
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
 from tests.support.port_ranges import free_port
 from tests.support.servers import refuse_mqtt_5
@@ -164,6 +164,22 @@ def test_an_operator_sees_who_refuses_a_push(computers: Computers) -> None:
         assert fleet.services() == ["stt-worker"]
         result = fleet.push("stt-worker", {"vad_threshold": 7}, force=True)
     assert [refusal.worker for refusal in result.refused] == ["stt-worker@hall", "stt-worker@kitchen"]
+
+
+@pytest.mark.parametrize("broker", BROKERS.keys() - {"rabbitmq"}, indirect=True)
+def test_an_ordered_broker_is_not_taken_to_be_late(computers: Computers) -> None:
+    computers.start_worker("kitchen")
+    with computers.operate() as fleet:
+        assert fleet.push("stt-worker", {"vad_threshold": 0.6}, force=True).is_ok
+        fleet.refresh()
+        assert not is_broker_late(fleet)
+
+
+@pytest.mark.parametrize("broker", ["mosquitto", "mosquitto-mqtt-3", "nats"], indirect=True)
+def test_a_lost_trust_document_does_not_make_a_small_read_look_late(computers: Computers) -> None:
+    with computers.operate() as fleet:
+        config = fleet.config
+    check_large_reads(config, 6)
 
 
 @pytest.mark.parametrize("broker", ["rabbitmq"], indirect=True)

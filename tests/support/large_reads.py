@@ -39,11 +39,17 @@ def invent_workers(config: FleetConfig, count: int) -> None:
     retain(config, {topic: cipher.encrypt(topic, status) for topic in names})
 
 
+def is_broker_late(fleet: Fleet) -> bool:
+    """Return whether an operator takes the broker to send retained messages late, and so waits after each read."""
+    return fleet._open_session.client.is_broker_late
+
+
 def check_large_reads(config: FleetConfig, count: int, losses: Sequence[bool] = (False, True, False)) -> None:
-    """Check that a broker's complete reads raise no alarm, each after a loss of the trust document or without one."""
+    """Check that an ordered broker's reads raise no alarm, each after a loss of the trust document or without one."""
     invent_workers(config, count)
     for is_trust_lost in losses:
         if is_trust_lost:
             retain(config, {Topics(config.prefix).trust: b""})
         with Fleet(config) as fleet:
             assert (len(fleet.workers()), fleet.problems) == (count, ())
+            assert not is_broker_late(fleet), f"{is_trust_lost=}"
