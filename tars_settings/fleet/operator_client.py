@@ -3,13 +3,16 @@
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import CONNECT_TIMEOUT_S, Client
 from tars_settings.connection.handler import Subscriptions
 from tars_settings.connection.problems import DROPPED_MESSAGES, INCOMPLETE_READ
+from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError
 from tars_settings.progress import blocking_step
+from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
     CatchUpRequested,
     Disconnected,
@@ -21,7 +24,9 @@ from tars_settings.protocol.events import (
 )
 from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, RETRY_INTERVAL_S
 from tars_settings.protocol.gossip.wildcard_read import LONG_QUIET_S, BypassPeer, Flush, Reconnect, Step, WildcardReads
+from tars_settings.protocol.names import Topics
 from tars_settings.protocol.signed_lines import SignedLine
+from tars_settings.storage.replica import Replica
 
 SHORT_READS_TO_FAIL = 2
 """A broker that has lost the trust document sends no marker either, but the first catch-up repairs that."""
@@ -40,10 +45,18 @@ class _ReadProgress(NamedTuple):
 class OperatorClient(Client):
     """A client that also reads on demand and writes. Do not call these methods on the client's own thread."""
 
-    def __init__(self, *arguments: Any) -> None:
-        """Take the arguments of `Client`."""
-        super().__init__(*arguments)
-        self._wildcards = WildcardReads(self.peer.store.topics)
+    def __init__(
+        self,
+        address: BrokerAddress,
+        name: str,
+        fleet_key: FleetKey,
+        topics: Topics,
+        scopes: Iterable[str],
+        replica: Replica,
+        runtime: Runtime,
+    ) -> None:
+        super().__init__(address, name, fleet_key, topics, scopes, replica, runtime)
+        self._wildcards = WildcardReads(topics)
         self._next_reread_s = 0.0
         """When to repeat a short read unasked, on the runtime's monotonic clock."""
 
