@@ -4,19 +4,17 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
 from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 from benchmarks.report import Figures, Options, Row, take_turns
+from benchmarks.request_cost import measure_requests
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
-from tests.support.old_release import extract_release
 from tests.support.waiting import wait_for_worker
 
-EARLIER_RELEASE = "0.8.0"
 SETTINGS = 72
 DOTENV_LINES = 600
 SETTLE_S = 0.3
@@ -35,7 +33,7 @@ with join(create_model("Speech", __base__=Base, **{{f"option_{{n}}": (int, 0) fo
 
 def measure(directory: Path, options: Options) -> list[Row]:
     rounds = 1 if options.is_quick else 15
-    return [_measure_query(directory, rounds), *_measure_requests(directory, rounds)]
+    return [_measure_query(directory, rounds), *measure_requests(rounds)]
 
 
 def _measure_query(directory: Path, rounds: int) -> Row:
@@ -69,34 +67,3 @@ def _worker_cpu_ms(worker: Any, action: Callable[[], None]) -> Figures:
     time.sleep(SETTLE_S)
     worker.stdin.write(b"\n")
     return [(float(worker.stdout.readline()) - before_s) * 1000]
-
-
-def _measure_requests(directory: Path, rounds: int) -> list[Row]:
-    """Compare the counting of work with an earlier release, whose middleware fed only the alarm."""
-    versions = {"ours": {"text": True}, "earlier": extract_release(directory, EARLIER_RELEASE).python_options({})}
-    with ExitStack() as stack:
-        cases = {}
-        for name, options in versions.items():
-            command, pipe = [sys.executable, str(Path(__file__).with_name("request_cost.py"))], subprocess.PIPE
-            process = stack.enter_context(subprocess.Popen(command, stdin=pipe, stdout=pipe, **options))
-            cases[name] = partial(_serve_round, process)
-        times = take_turns(cases, rounds)
-    wsgi_us, asgi_us, track_us = times["ours"]
-    earlier = times["earlier"]
-    metric = "CPU per request in a canary stage, through the WSGI / ASGI middleware"
-    return [
-        Row(metric, "µs", [wsgi_us, asgi_us], (), earlier, f"version {EARLIER_RELEASE}"),
-        Row(
-            "The same for ``live.track``",
-            "µs",
-            [track_us],
-            (),
-            earlier[:1],
-            f"the WSGI middleware of {EARLIER_RELEASE}",
-        ),
-    ]
-
-
-def _serve_round(process: Any) -> Figures:
-    print(file=process.stdin, flush=True)
-    return [float(word) for word in process.stdout.readline().split()]

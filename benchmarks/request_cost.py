@@ -1,14 +1,12 @@
-"""A canary that serves empty requests for each line of its input, and prints the microseconds of CPU time for one.
-
-It also runs with an earlier release, so it imports nothing else from this project.
-"""
+"""The CPU time that counting adds to an empty request on a canary."""
 
 import asyncio
-import sys
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any
 
+from benchmarks.report import Figures, Row, take_turns
 from tars_settings import RolloutResult, Settings
 from tars_settings.integrations import asgi, wsgi
 from tars_settings.testing import InMemoryFleet
@@ -47,9 +45,9 @@ def serve_asgi(app: Any) -> None:
     asyncio.run(serve())
 
 
-def track(live: Any) -> None:
+def run_blocks(track: Any) -> None:
     for _ in range(REQUESTS):
-        with live.track("messages"):
+        with track("messages"):
             pass
 
 
@@ -59,23 +57,27 @@ def cpu_us(serve: Callable[[Any], None], subject: Any) -> float:
     return (time.thread_time() - start_s) / REQUESTS * 1e6
 
 
-def main() -> None:
+def measure_requests(rounds: int) -> list[Row]:
+    """Compare each middleware with the bare application, and `track` with a `with` block that does nothing."""
     with InMemoryFleet() as fleet:
         live = fleet.join(WebSettings, groups=["canary"])
-        cases = [
-            (serve_wsgi, wsgi.SettingsMiddleware(wsgi_app, live)),
-            (serve_asgi, asgi.SettingsMiddleware(asgi_app, live)),
-        ]
-        if hasattr(live, "track"):
-            cases.append((track, live))
+        counted_wsgi, counted_asgi = wsgi.SettingsMiddleware(wsgi_app, live), asgi.SettingsMiddleware(asgi_app, live)
+        cases = {
+            "middleware": lambda: [cpu_us(serve_wsgi, counted_wsgi), cpu_us(serve_asgi, counted_asgi)],
+            "bare": lambda: [cpu_us(serve_wsgi, wsgi_app), cpu_us(serve_asgi, asgi_app)],
+            "track": lambda: [cpu_us(run_blocks, live.track)],
+            "empty": lambda: [cpu_us(run_blocks, nullcontext)],
+        }
+        times: dict[str, Figures] = {}
 
         def serve_while_baking(progress: RolloutResult) -> None:
             if progress.bake_left_s is not None:
-                for _ in sys.stdin:
-                    print(*(cpu_us(*case) for case in cases), flush=True)
+                times.update(take_turns(cases, rounds))
 
-        fleet.roll_out("web", {"rate": 2}, canary=["canary"], bake_s=0, on_progress=serve_while_baking)
-
-
-if __name__ == "__main__":
-    main()
+        options = {"bake_s": 0, "require_work": True, "on_progress": serve_while_baking}
+        assert fleet.roll_out("web", {"rate": 2}, canary=["canary"], **options).is_ok
+    metric = "CPU per empty request in a canary stage, through the WSGI / ASGI middleware"
+    return [
+        Row(metric, "µs", times["middleware"], (), times["bare"], "the bare application"),
+        Row("The same for ``live.track``", "µs", times["track"], (), times["empty"], "``nullcontext``"),
+    ]
