@@ -6,6 +6,7 @@ from packaging.version import Version
 
 from tars_settings.version import VERSION
 from tests.docs.reader import DOCS
+from tests.support.history import COMMITS
 
 CHANGELOG = (DOCS.parent / "CHANGELOG.rst").read_text(encoding="utf-8")
 HEADINGS = re.findall(r"^(.+)\n-{3,}$", CHANGELOG, re.MULTILINE)
@@ -22,3 +23,8 @@ def test_no_version_has_a_label_such_as_unreleased() -> None:
 
 def test_the_changelog_lists_each_version_once_and_the_newest_first() -> None:
     assert sorted(set(HEADINGS), key=Version, reverse=True) == HEADINGS
+
+
+def test_each_past_release_names_the_commit_that_the_compatibility_tests_run() -> None:
+    commits = dict(re.findall(r"^(.+)\n-+\n\nCommit ``(\w+)``", CHANGELOG, re.MULTILINE))
+    assert (commits, list(commits)) == (COMMITS, HEADINGS[1:])
