@@ -20,7 +20,7 @@ from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.query import PROBES, Answer, Tally
 
-FORGIVEN_FAILURES = 2
+FORGIVEN_FAILURES_PER_STAGE = 2
 """Without this margin, a few requests with the usual share of errors would often exceed the rate by chance."""
 MIN_CANCELLATIONS = 3
 """A user who interrupts looks like a time limit around work that hangs."""
@@ -82,7 +82,8 @@ class _Total:
         failed = self.failures.total()
         if not self.succeeded:
             return failed > 0 or self.cancelled >= MIN_CANCELLATIONS
-        return failed - FORGIVEN_FAILURES >= round(self.allowed_failures, 6)  # 0.07 * 100 is slightly more than 7.
+        # Rounded, because 0.07 * 100 is slightly more than 7.
+        return failed - FORGIVEN_FAILURES_PER_STAGE >= round(self.allowed_failures, 6)
 
 
 def judge_stage(scope: str, rollout_id: str, users: Collection[Worker], answers: Mapping[Worker, Answer]) -> Verdict:

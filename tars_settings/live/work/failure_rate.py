@@ -13,7 +13,7 @@ from tars_settings.live.work.shared_counts import WINDOW_S, Window
 
 MIN_FAILING_S = 10
 """Failures in fewer seconds may be chance, or one short outage."""
-FORGIVEN_FAILURES = 5
+FORGIVEN_FAILURES_PER_WINDOW = 5
 """The window is judged every second, so without a margin, chance alone would soon reach any share."""
 FORGIVEN_S = 3
 """After a rollout has cleared the window, one short outage would otherwise be a large share of it."""
@@ -66,7 +66,7 @@ class FailureRate:
         """Return whether there is a problem. Call this about once a second."""
         window = self._window
         failures = sorted(count for count in self._failures if count)
-        forgiven = max(FORGIVEN_FAILURES, sum(failures[-FORGIVEN_S:]))
+        forgiven = max(FORGIVEN_FAILURES_PER_WINDOW, sum(failures[-FORGIVEN_S:]))
         share = (sum(failures) - forgiven) / max(1, sum(self._totals))
         is_frequent = len(failures) >= MIN_FAILING_S and share >= max_rate
         min_streak = max(MIN_STREAK, round(MAX_STREAK * max_rate))
