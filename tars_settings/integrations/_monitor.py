@@ -8,7 +8,7 @@ from tars_settings.live.binding import Binding
 from tars_settings.live.holders import Starter
 from tars_settings.live.live import Live
 from tars_settings.live.watch import find_running_loop
-from tars_settings.live.work.subject import Subject, Unit
+from tars_settings.live.work.subject import Subject, Unit, UnitOutcome
 from tars_settings.live.work.tracker import validate_limits
 from tars_settings.protocol.query import PROBES
 
@@ -67,4 +67,9 @@ def subject_of(path: str) -> str:
 
 def record_status(request: Unit, status: int) -> None:
     """Count a response. A 503 is deliberate, as from a readiness probe, so it counts neither way."""
-    request.end(has_failed=None if status == 503 else status >= 500)
+    if status == 503:
+        request.end(UnitOutcome.UNDECIDED)
+    elif status >= 500:
+        request.end(UnitOutcome.FAILED)
+    else:
+        request.end(UnitOutcome.SUCCEEDED)

@@ -7,6 +7,7 @@ the new values nor fails them.
 
 import math
 from collections.abc import Callable, Sequence
+from enum import Enum, auto
 from time import monotonic
 
 from tars_settings.limits import MAX_COUNTED_ROLLOUTS
@@ -87,6 +88,16 @@ class Subject:
         )
 
 
+class UnitOutcome(Enum):
+    """How a unit of work has ended."""
+
+    SUCCEEDED = auto()
+    FAILED = auto()
+    CANCELLED = auto()
+    UNDECIDED = auto()
+    """It counts neither way. Another outcome may follow, as when a WSGI body sends the status."""
+
+
 class Unit:
     """One request, task or `with` block. Call `begin` first. Without a subject, it counts nothing."""
 
@@ -105,32 +116,30 @@ class Unit:
             self.deadline_s = self.began_s + self._timeout_s
             subject.open_units.add(self)
 
-    def end(self, *, has_failed: bool | None = None) -> None:
-        """Stop waiting, and count the outcome. Without one, only an overdue unit counts. One may still follow."""
+    def end(self, outcome: UnitOutcome) -> None:
+        """Stop waiting, and count the outcome. An overdue unit counts as failed, whatever its outcome."""
         subject = self._subject
         if subject is None:
             return
+        now_s = monotonic()
         if self in subject.open_units:
             subject.open_units.discard(self)
-            subject.last_end_s = now_s = monotonic()
+            subject.last_end_s = now_s
             if now_s > self.deadline_s:
                 self.count(now_s, has_failed=True)
-            elif has_failed is not None:
-                self.count(now_s, has_failed=has_failed)
-        elif has_failed is not None:
-            self.count(monotonic(), has_failed=has_failed)
-        if self._has_failed and has_failed is False:
-            subject.rate.record_late_success()
 
-    def cancel(self) -> None:
-        """Stop waiting, and count the unit as cancelled unless it is overdue."""
-        self.end()
-        if self._subject and not self._has_failed:
+        if outcome is UnitOutcome.SUCCEEDED:
+            self.count(now_s, has_failed=False)
+            if self._has_failed:
+                subject.rate.record_late_success()
+        elif outcome is UnitOutcome.FAILED:
+            self.count(now_s, has_failed=True)
+        elif outcome is UnitOutcome.CANCELLED and not self._has_failed:
             for counts in self._rollouts.values():
                 counts.cancelled += 1
 
     def count(self, now_s: float, *, has_failed: bool) -> None:
-        """Count an outcome, unless the unit has failed already."""
+        """Count a success or a failure, unless the unit has failed already."""
         subject = self._subject
         if subject is None or self._has_failed:
             return
@@ -146,7 +155,9 @@ class Unit:
     __enter__ = begin
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        if error is None or isinstance(error, Exception):
-            self.end(has_failed=error is not None)
+        if error is None:
+            self.end(UnitOutcome.SUCCEEDED)
+        elif isinstance(error, Exception):
+            self.end(UnitOutcome.FAILED)
         else:
-            self.cancel()  # A time limit around the block looks the same as a user who interrupts.
+            self.end(UnitOutcome.CANCELLED)  # A time limit around the block looks the same as a user who interrupts.
