@@ -1,6 +1,6 @@
 """Who holds a handle, and so when it closes. `Live`'s docstring states the rule. This module does no I/O.
 
-A *run* lasts from a start until the next close. Blocks and listeners are counted across runs, because each still ends
+A *run* lasts from a start until the next close. Blocks and lifespans are counted across runs, because each still ends
 if the application closes the handle in between.
 """
 
@@ -20,12 +20,12 @@ class Starter(Enum):
 
 
 class Holders:
-    """The `with` blocks and the listeners of servers that use one handle. Not thread-safe."""
+    """The `with` blocks and the ASGI lifespans that use one handle. Not thread-safe."""
 
     def __init__(self) -> None:
         self._starter: Starter | None = None
         self._open_blocks = 0
-        self._listeners: set[object] = set()
+        self._lifespans: set[object] = set()
         self.awaits_request = False
         """Whether a test's fleet has closed the handle. Only then may a WSGI request start it again, because a server
         that is draining must not undo the application's `close`."""
@@ -49,26 +49,26 @@ class Holders:
         self._open_blocks -= 1
         return self._open_blocks == 0 and self._starter is Starter.BLOCK
 
-    def add_listener(self, listener: object) -> None:
-        """Record that a server has begun to listen."""
-        self._listeners.add(listener)
+    def add_lifespan(self, lifespan: object) -> None:
+        """Record that a server has begun a lifespan."""
+        self._lifespans.add(lifespan)
 
-    def remove_listener(self, listener: object) -> bool:
-        """Record that a listener has stopped, and return whether that closes the handle. Idempotent.
+    def remove_lifespan(self, lifespan: object) -> bool:
+        """Record that a lifespan has ended, and return whether that closes the handle. Idempotent.
 
         An open block does not keep the handle running: after SIGTERM, uvicorn never returns to a block around it.
         """
-        if listener not in self._listeners:
+        if lifespan not in self._lifespans:
             return False
-        self._listeners.remove(listener)
-        return not self._listeners
+        self._lifespans.remove(lifespan)
+        return not self._lifespans
 
     @property
-    def has_listeners(self) -> bool:
-        """Whether any server is listening."""
-        return bool(self._listeners)
+    def has_lifespans(self) -> bool:
+        """Whether any lifespan is in progress."""
+        return bool(self._lifespans)
 
     @property
     def is_left_by_request(self) -> bool:
         """Whether a request has started this run, and nothing that holds it could end it."""
-        return self._starter is Starter.REQUEST and not self._listeners and not self._open_blocks
+        return self._starter is Starter.REQUEST and not self._lifespans and not self._open_blocks

@@ -1,0 +1,93 @@
+"""What a server does with a `Live` handle: start it, count work through it, and close it.
+
+The other modules of this package know when their server starts, works and stops. Only this one uses the private
+members of `Live`, which a lint rule enforces.
+"""
+
+import atexit
+import math
+from typing import Any
+
+from tars_settings.live.binding import Binding
+from tars_settings.live.holders import Starter
+from tars_settings.live.live import Live, running_handles
+from tars_settings.live.process.ending import CLEAN, Ending
+from tars_settings.live.watch import find_running_loop
+from tars_settings.live.work.subject import Subject, Unit
+from tars_settings.live.work.tracker import validate_limits
+
+
+class ServerHandle:
+    """One application's use of a handle, which others may share. The constructor raises TypeError or ValueError.
+
+    A method that starts the handle blocks briefly, and raises as `Live.start` does.
+    """
+
+    def __init__(
+        self, live: Live[Any], *subjects: str, max_failure_rate: float | None, timeout_s: float = math.inf
+    ) -> None:
+        if not isinstance(live, Live):
+            raise TypeError(f"live must be the handle that join() returns, not a {type(live).__name__}")
+        validate_limits(timeout_s, max_failure_rate)
+        self._live = live
+        self._names = subjects
+        self._max_failure_rate = max_failure_rate
+        self._timeout_s = timeout_s
+        self._subjects: dict[str, Subject | None] = {}
+        """Empty until the start, because processes that are no workers can import the application too."""
+        self._binding: Binding[Any] | None = None
+
+    def start(self) -> None:
+        """Start the handle unless it is running, and count work from now on."""
+        self._start(Starter.SERVER)
+
+    def start_for_request(self) -> None:
+        """Start the handle if a request arrives before `start`, or after a close."""
+        if not self._is_started:
+            self._start(Starter.REQUEST)
+
+    def restart_after_test(self) -> None:
+        """Start the handle for a request if a test's fleet has closed it, but not if the application has."""
+        if self._live._holders.awaits_request:
+            self._start(Starter.REQUEST)
+
+    def begin_work(self, subject: str) -> Unit:
+        """Return the unit that counts one request or task. The caller must end it."""
+        unit = Unit(self._subjects.get(subject), self._timeout_s)
+        unit.begin()
+        return unit
+
+    def hold(self, lifespan: object) -> None:
+        """Keep other lifespans from closing the handle until this one is released. Call this before `start`."""
+        if self._is_started and not self._live._holders.has_lifespans:
+            self.close(CLEAN)  # An earlier test has run no lifespan, and this one may have other variables.
+        self._live._add_lifespan(lifespan)
+
+    def release(self, lifespan: object, ending: Ending | None) -> None:
+        """Undo `hold`. The last lifespan closes the handle, unless its *ending* is unknown. Idempotent."""
+        self._live._remove_lifespan(lifespan, ending)
+
+    def close(self, ending: Ending) -> None:
+        """Close the handle, whoever holds it, and report how the process ends."""
+        self._live._close(ending)
+
+    @property
+    def _is_started(self) -> bool:
+        """Whether `_start` was called, and the handle has not been closed since."""
+        return self._binding is not None and not self._binding.is_closed
+
+    def _start(self, starter: Starter) -> None:
+        live = self._live
+        if self._max_failure_rate is not None:
+            tracker = live._start_tracking()
+            self._subjects = {name: tracker.use_subject(name, self._max_failure_rate) for name in self._names}
+        live._start(starter, find_running_loop())
+        atexit.unregister(live.close)
+        atexit.register(live.close)  # For a server that does not say when it stops.
+        self._binding = live.binding
+
+
+def close_all_handles(ending: Ending) -> None:
+    """Close every running handle of this process, with or without an integration, and report how the process ends."""
+    for live in running_handles():
+        live._close(ending)
