@@ -3,6 +3,7 @@
 import socket
 import subprocess
 import threading
+import time
 from contextlib import suppress
 from unittest.mock import patch
 
@@ -111,7 +112,7 @@ def test_the_error_is_the_same_and_prompt_if_acknowledgements_are_dropped_too(fl
             messages.extend(event for event in events if isinstance(event, Received))
             return events
 
-    clock, messages, queue.drops_everything = FakeClock(), [], True
+    clock, messages, queue.drops_everything = FakeClock(int(time.time())), [], True
     deadline_s = clock.monotonic() + TIMEOUT_S + 1
     set_runtime(f"mqtt://127.0.0.1:{queue.port}", clock=clock, transport=Stalling)
     with patch.object(session, "TIMEOUT_S", MAX_DURATION_S), pytest.raises(BrokerError, match=ERROR):
@@ -137,9 +138,9 @@ def test_messages_that_the_broker_holds_back_after_a_large_read_are_fetched_with
                 self.has_marker |= is_retained and event.topic.endswith("/_trust")
             return passed
 
-    held = []
-    set_runtime(fleet.broker.url, clock=FakeClock(), transport=HoldingBack)  # No repair or timeout is ever due.
-    with fleet.operator() as operator:
+    held, clock = [], FakeClock(int(time.time()))  # No repair or timeout is ever due.
+    set_runtime(fleet.broker.url, clock=clock, transport=HoldingBack)
+    with patch.object(session, "TIMEOUT_S", MAX_DURATION_S), fleet.operator() as operator:
         assert (len(operator.workers()), operator.problems) == (WORKERS, ())
 
 
