@@ -33,4 +33,4 @@ def export(file: str) -> Result:
         text = f"{file} contains the settings of {names}, including secrets in plain text: store it securely."
     else:
         text = f"{file} contains the list of operators, but no settings: no push was found."
-    return Result({"file": file, "lines": len(lines)}, [text], notes)
+    return Result({"file": file, "lines": len(lines), "services": services}, [text], notes)
