@@ -18,11 +18,18 @@ def state_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "ann"
 
 
+def test_a_new_fleet_survives_a_broker_that_loses_its_data_at_once(broker: Mosquitto, state_dir: Path) -> None:
+    create_fleet(broker.url, writer="ann")
+    broker.restart(empty=True)
+    with Fleet() as fleet:
+        assert [writer.name for writer in fleet.keys.writers] == ["ann"]
+
+
 def test_a_new_fleet_is_usable_from_its_files_and_is_never_overwritten(
     broker: Mosquitto, state_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     new = create_fleet(broker.url, writer="ann")
-    config, files = FleetConfig.from_env(), {str(path) for path in state_dir.iterdir()}
+    config, files = FleetConfig.from_env(), {str(path) for path in state_dir.iterdir() if path.is_file()}
     assert set(new.files) == files
     assert new.environment == {"TARS_SETTINGS_BROKER": broker.url, "TARS_SETTINGS_FLEET_KEY": str(config.fleet_key)}
     assert new.operator == {"TARS_SETTINGS_WRITER_KEY": str(config.writer_key)}

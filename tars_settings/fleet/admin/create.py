@@ -2,7 +2,7 @@
 
 import os
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from shutil import rmtree
 from typing import NamedTuple
@@ -15,8 +15,9 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import TIMEOUT_S, read_retained, write_retained
 from tars_settings.connection.runtime import Clock
-from tars_settings.errors import ConfigurationError
+from tars_settings.errors import ConfigurationError, StorageError
 from tars_settings.fleet.credentials import (
+    MESSAGES_FILE,
     ROOT_KEY_FILE,
     save_operator_config,
     without_credentials,
@@ -27,6 +28,7 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.protocol.trust import ALL_GRANTS, TrustDocument, Writer
 from tars_settings.storage.private_files import private_directory, write_private_file
+from tars_settings.storage.replica import Replica
 
 QUIET_S = 0.5
 
@@ -102,6 +104,8 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
         raise
     root_path, path = ((new / name).replace(directory / name) for name in (ROOT_KEY_FILE, ENVIRONMENT_FILE))
     new.rmdir()
+    with suppress(StorageError):  # The broker may lose its copy before any other command has cached one.
+        Replica(directory / keys.fleet.fleet_id / MESSAGES_FILE).save({topics.trust: keys.trust})
     return NewFleet(
         worker_environment(worker_broker or without_credentials(broker), keys.fleet, config.prefix),
         {PREFIX + "WRITER_KEY": str(keys.writer)},
