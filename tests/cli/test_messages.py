@@ -10,6 +10,7 @@ import pytest
 from tars_settings import Settings
 from tars_settings.cli.registry import COMMANDS
 from tars_settings.fleet.display import format_reason
+from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_until
 
@@ -86,3 +87,25 @@ def test_a_frozen_worker_is_reported_as_frozen(ann: Person, workers: Workers) ->
 )
 def test_markers_in_reasons_are_translated_for_display(reason: str, shown: str) -> None:
     assert format_reason(reason) == shown
+
+
+@pytest.mark.parametrize(
+    ("line", "is_warned"),
+    [
+        ("push app label=b --yes", True),
+        ("unset app label --yes --json", True),
+        ("apply {file} --yes", True),
+        ("push app label=b --force --reason=--yes", False),
+        ("rollback app --yes", False),
+    ],
+)
+def test_yes_says_where_it_skips_validation(
+    tars_fleet: InMemoryFleet, tmp_path: Path, line: str, is_warned: bool
+) -> None:
+    tars_fleet.join(AppSettings)
+    tars_fleet.push("app", {"label": "a"})
+    file = tmp_path / "fleet.yaml"
+    file.write_text("app: {label: b}")
+    result = Person("ann", tmp_path).run(*(word.format(file=file) for word in line.split()))
+    assert result.exit_code == 0
+    assert ("--yes is the old name of --force, and skips validation" in result.stderr) == is_warned
