@@ -6,7 +6,7 @@ from itertools import product
 from msgspec import UNSET
 
 from tars_settings.protocol.names import top_level_field
-from tars_settings.schema.model import Schema, options_of, parse_schema
+from tars_settings.schema.model import OPEN_FORMAT, Schema, options_of, parse_schema
 from tars_settings.settings.fields import path_to
 from tars_settings.settings.fingerprints.digests import FILES, fingerprints
 from tars_settings.settings.model import Settings
@@ -189,7 +189,9 @@ def _includes(new: Schema, old: Schema) -> bool:
 
 def _includes_option(new: Schema, old: Schema) -> bool:
     """Return whether one member of a union allows every value that another allows."""
-    if new.type != old.type or new.format != old.format:
+    if new.type != old.type:
+        return False
+    if new.format != old.format and OPEN_FORMAT not in (new.format, old.format):  # Older versions do not publish it.
         return False
     if new.pattern and new.pattern != old.pattern:
         return False
