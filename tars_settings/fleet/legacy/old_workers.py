@@ -1,4 +1,4 @@
-"""What workers on older versions cannot do: count work, or follow the rules for dict entries (PROTOCOL rule K2)."""
+"""What workers on older versions cannot do: count work, mark open models, or follow rule K2 for dict entries."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator
@@ -17,6 +17,11 @@ from tars_settings.protocol.store import JournalStore
 def can_count_work(status: Status) -> bool:
     """Return whether a worker runs 0.9.0 or later."""
     return not re.match(r"0\.[0-8]\.", status.release)
+
+
+def marks_open_models(status: Status) -> bool:
+    """Return whether a worker runs 0.10.0 or later. In older schemas, `extra="allow"` looks like `extra="ignore"`."""
+    return bool(status.release) and not re.match(r"0\.\d\.", status.release)
 
 
 def is_on_first_entry_version(status: Status) -> bool:

@@ -3,6 +3,7 @@
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.push.compare_and_swap import check_expected
 from tars_settings.fleet.push.edits import parse_edits
+from tars_settings.fleet.push.misspellings import describe_unknown_fields
 from tars_settings.fleet.push.plan import PlannedPush, Validation, draft_push, with_current_names
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey, describe_unvalidated
@@ -15,6 +16,7 @@ __all__ = [
     "Validation",
     "WorkerKey",
     "check_expected",
+    "describe_unknown_fields",
     "describe_unvalidated",
     "draft_push",
     "parse_edits",

@@ -45,6 +45,7 @@ from tars_settings.ui.views.review import (
     PreviewAnswer,
     RollbackPlan,
     describe_exemptions,
+    describe_misspellings,
     describe_preview,
     describe_refusal,
     describe_rollback,
@@ -164,13 +165,16 @@ class Routes:
             return PreviewAnswer(error="require_work needs one or more canary groups")
         snapshot = self._fleet.snapshot(scope)
         try:
+            requested = {**values, **snapshot.parse(scope, texts)}  # A randomised secret has no fields left to check.
             if not self._reveal_secrets:
                 values, texts = randomize_secrets(snapshot, scope, values, texts)
             changes = replace(parse_changes(self._fleet, snapshot, scope, values, texts, unset), for_s=for_s)
             if canary:
                 require_no_unset(changes)
             answer = describe_preview(snapshot, draft_push(snapshot, scope, changes, None))
-            answer = replace(answer, caveats=[*answer.caveats, *describe_exemptions(snapshot, scope, canary)])
+            misspellings = describe_misspellings(snapshot, scope, requested)
+            exemptions = describe_exemptions(snapshot, scope, canary)
+            answer = replace(answer, caveats=[*misspellings, *answer.caveats, *exemptions])
         except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
             return PreviewAnswer(error=error.message)
         if canary and (refusal := describe_refusal(self._fleet, scope, changes, canary, bake_s)):

@@ -1,0 +1,74 @@
+"""The warnings about misspelt fields in lists, which workers drop although they report the value as applied."""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from tars_settings.fleet.legacy.old_workers import marks_open_models
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.mask import MASK
+from tars_settings.protocol.names import KeySet, service_of, top_level_field
+from tars_settings.schema.aliases import find_own_name
+from tars_settings.schema.lookup import suggest
+from tars_settings.schema.model import Schema
+from tars_settings.schema.unknown_fields import UnknownField, find_unknown_fields
+
+MAX_WARNINGS = 10
+_PLAIN_NAME = re.compile(r"[\w -]{1,64}")
+"""Any other name may contain a value, as in YAML's `{password:sesame}`, which lacks a space."""
+
+
+def describe_unknown_fields(
+    snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any], secret_keys: Collection[str] = ()
+) -> list[str]:
+    """Return a warning for each unknown field in the lists of JSON *values*, where a setting first has it.
+
+    Names are masked in secret settings, and in *secret_keys*.
+    """
+    containers = {key: value for key, value in values.items() if isinstance(value, list | dict)}
+    if not containers:
+        return []
+    report = snapshot.report(scope)
+    secrets = KeySet({*report.secret_keys(containers), *secret_keys})
+    reliable = report.schemas_of(_find_reliable_hashes(snapshot, scope))
+    warnings: dict[object, str] = {}
+    for key, value in containers.items():
+        for field in find_unknown_fields(_find_types(report.deciding_schemas(key), reliable, key), value):
+            typo = top_level_field(key), field.name, field.known
+            if typo in warnings:
+                continue
+            if len(warnings) == MAX_WARNINGS:
+                return [*warnings.values(), f"The values for {scope} have more unknown fields."]
+            is_secret = secrets.overlaps(key) or report.is_secret_by_name(key)
+            warnings[typo] = _describe(scope, key, field, is_secret=is_secret)
+    return list(warnings.values())
+
+
+def _find_reliable_hashes(snapshot: FleetSnapshot, scope: str) -> set[str]:
+    """Return the hashes of the schemas that show which models read more than their listed fields."""
+    hashes: set[str] = set()
+    for worker in snapshot.workers(service_of(scope)):
+        if marks_open_models(worker.status):
+            hashes.update(worker.status.schemas)
+    return hashes
+
+
+def _find_types(schemas: Collection[Schema], reliable: Collection[Schema], key: str) -> list[Schema]:
+    """Return the type of a key in each class that reads it. A class that is not *reliable* may accept anything."""
+    parts = []
+    for schema in schemas:
+        if own_name := find_own_name(schema, key):
+            parts += schema.find(own_name) if schema in reliable else [Schema()]
+    return parts
+
+
+def _describe(scope: str, key: str, field: UnknownField, *, is_secret: bool) -> str:
+    place = key
+    for step in field.path:
+        place += f"[{step}]" if isinstance(step, int) else f".{_mask_name(step, is_secret=is_secret)}"
+    name = _mask_name(field.name, is_secret=is_secret)
+    return f"{place} of {scope} has no field '{name}', so workers will not use it.{suggest(field.name, field.known)}"
+
+
+def _mask_name(name: str, *, is_secret: bool) -> str:
+    return name if _PLAIN_NAME.fullmatch(name) and not is_secret else MASK
