@@ -11,7 +11,7 @@ PATIENCE_S = 30.0
 
 
 def _deadline_s(catch_up: catchup.CatchUp) -> float:
-    is_reply_due = catch_up._unacked or catch_up._awaits_end_marker
+    is_reply_due = catch_up._unacked or catch_up._end_marker_due
     return catch_up.progress_s + (PATIENCE_S if is_reply_due else SILENCE_S)
 
 
