@@ -1,5 +1,6 @@
 """A web server and a browser for tests of the page."""
 
+import logging
 import socket
 import threading
 from collections.abc import Iterator
@@ -20,6 +21,11 @@ FLAGS = [
 ]
 
 
+def _is_not_about_a_route(record: logging.LogRecord) -> bool:
+    """A request that a test has left unanswered is logged when its task is collected, in whichever test runs then."""
+    return "Page._on_route()" not in record.getMessage()
+
+
 @contextmanager
 def open_browser() -> Iterator[Browser]:
     """Yield a Chromium without windows. The headless shell is preferred, because it needs less processor time.
@@ -27,6 +33,7 @@ def open_browser() -> Iterator[Browser]:
     Inside the block, Playwright runs an event loop in this thread, so `asyncio.run` needs another thread.
     """
     program = find_program("chromium-headless-shell", "chromium")
+    logging.getLogger("asyncio").addFilter(_is_not_about_a_route)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=FLAGS)
         yield browser
