@@ -140,6 +140,7 @@ def test_export_with_a_service_key_says_that_it_is_partial(ann: Person, tmp_path
     ann.type("push", "app", "rate=5", "--force")
     ann.type("push", "other", "rate=5", "--force")
     assert "contains the settings of app, other, including" in ann.type("export", tmp_path / "backup")
+    assert ann.read("export", tmp_path / "backup")["services"] == ["app", "other"]
     bob = Person("bob", tmp_path, ann.read("keys", "worker", "app")["environment"])
     assert "contains the settings of app, including" in bob.type("export", tmp_path / "backup")
     assert "reads only app" in bob.run("export", "-").stderr
