@@ -23,7 +23,7 @@ def describe_unknown_fields(
 ) -> list[str]:
     """Return a warning for each unknown field in the lists of JSON *values*, where a setting first has it.
 
-    Names are masked in secret settings, and in *secret_keys*.
+    Names are hidden in secret settings, and in *secret_keys*.
     """
     containers = {key: value for key, value in values.items() if isinstance(value, list | dict)}
     if not containers:
@@ -65,10 +65,13 @@ def _find_types(schemas: Collection[Schema], reliable: Collection[Schema], key: 
 def _describe(scope: str, key: str, field: UnknownField, *, is_secret: bool) -> str:
     place = key
     for step in field.path:
-        place += f"[{step}]" if isinstance(step, int) else f".{_mask_name(step, is_secret=is_secret)}"
-    name = _mask_name(field.name, is_secret=is_secret)
-    return f"{place} of {scope} has no field '{name}', so workers will not use it.{suggest(field.name, field.known)}"
+        if isinstance(step, int):
+            place += f"[{step}]"
+        else:
+            place += f".{step if _may_show(step, is_secret=is_secret) else MASK}"
+    fault = f"no field '{field.name}'" if _may_show(field.name, is_secret=is_secret) else "an unknown field"
+    return f"{place} of {scope} has {fault}, so workers will not use it.{suggest(field.name, field.known)}"
 
 
-def _mask_name(name: str, *, is_secret: bool) -> str:
-    return name if _PLAIN_NAME.fullmatch(name) and not is_secret else MASK
+def _may_show(name: str, *, is_secret: bool) -> bool:
+    return not is_secret and _PLAIN_NAME.fullmatch(name) is not None

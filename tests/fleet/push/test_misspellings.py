@@ -9,7 +9,6 @@ from starlette.testclient import TestClient
 
 from tars_settings import Settings
 from tars_settings.cli.compat_check.changes import ReleaseChanges
-from tars_settings.mask import MASK
 from tars_settings.schema.model import parse_schema
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.ui import create_app
@@ -88,7 +87,7 @@ def test_many_different_typos_are_cut_short(person):
 @pytest.mark.parametrize("change", ['logins=[{"sesame":"sesame"}]', 'tools=[{"password:sesame":null}]'])
 def test_a_name_that_may_be_secret_is_masked(person, change):
     output = person.type("push", "app", change)
-    assert f"has no field '{MASK}'" in output
+    assert "has an unknown field" in output
     assert "sesame" not in output
 
 
@@ -118,4 +117,4 @@ def test_the_review_shows_the_warning(tars_fleet, reveal_secrets):
     answer = client.post("/api/preview", json={"scope": "app", "texts": {"tools": TYPO, "logins": TYPO}}).json()
     public, secret = (caveat["text"] for caveat in answer["caveats"])
     assert WARNING in public
-    assert f"logins[0] of app has no field '{MASK}'" in secret
+    assert "logins[0] of app has an unknown field" in secret
