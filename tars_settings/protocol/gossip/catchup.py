@@ -222,6 +222,8 @@ class CatchUp:
         """Merge a message into the copy of the store."""
         self._record_progress(now_s, is_retained=event.retained)
         ids = self.store.add(event.topic, event.payload)
+        if event.topic == self.store.topics.trust and event.topic in self.denied:
+            return  # An operator's wildcard has brought it (R8). No end marker can follow.
         if event.retained or event.topic not in self._unacked:
             # A live message that precedes the SUBACK is delivered again afterwards if the broker retained it.
             record_retained(self.retained_ids, event.topic, ids)
