@@ -58,6 +58,11 @@ def scripts(events, requests_until_kill=st.just(math.inf)):  # noqa: B008 - a st
 
 
 class RolloutMachine(RuleBasedStateMachine):
+    """No precondition may depend on how a rollout has ended, because Hypothesis needs the same draws on a replay.
+
+    An operator does not always rebroadcast a stage, so the same script can kill it at different points.
+    """
+
     world = None
 
     @initialize(kinds=kinds)
@@ -72,7 +77,7 @@ class RolloutMachine(RuleBasedStateMachine):
     def roll_out_with_faults(self, script):
         self._roll_out(script)
 
-    @precondition(lambda self: any(application.children for application in self.world.applications))
+    @precondition(lambda self: any(application.kind is Kind.POOL for application in self.world.applications))
     @rule(script=scripts(pool_faults))
     def roll_out_while_pools_change(self, script):
         self._roll_out(script)
@@ -112,10 +117,10 @@ class RolloutMachine(RuleBasedStateMachine):
     def roll_back(self):
         self.world.roll_back()
 
-    @precondition(lambda self: self.world.ledger.in_effect())
     @rule(position=st.sampled_from([0, -1]))
     def abort(self, position):
-        self.world.abort(self.world.ledger.in_effect()[position])
+        if rollouts := self.world.ledger.in_effect():
+            self.world.abort(rollouts[position])
 
     @rule(seconds=st.sampled_from([1, 350, 900]))
     def wait(self, seconds):
