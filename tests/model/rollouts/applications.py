@@ -16,6 +16,7 @@ from tests.support.worker_mishaps import exit_without_closing, react_at_once, ta
 DEFAULTS = {"rate": 1, "size": 2}
 LOCAL_VALUE = 3
 POOL_SIZE = 2
+CRASH_LOOP_CLEARS_S = 600
 
 
 class App(Settings, service="app", env_prefix="MODEL_"):
@@ -105,6 +106,8 @@ class Application:
     has_problem: bool = False
     has_failed: bool = False
     """Whether it is down after a crash or a kill."""
+    failures_in_a_row: int = 0
+    uptime_s: int = 0
     children: list[Child] = field(default_factory=list)
     reactions: list[App] = field(default_factory=list)
     """The settings to which its present process has reacted."""
@@ -131,6 +134,10 @@ class Application:
     @property
     def is_responsive(self):
         return self.is_running and not self.is_hung and self.link.queries_to_lose < math.inf
+
+    @property
+    def may_report_crash_loop(self):
+        return self.is_running and self.failures_in_a_row >= 2 and self.uptime_s <= CRASH_LOOP_CLEARS_S
 
     @property
     def takes_queries(self):
@@ -222,6 +229,7 @@ class Application:
         with patch.dict(os.environ, variables):
             self.live = fleet.join(model, instance=self.name, groups=self.groups)
         self.link, self.has_failed, self.reactions = newest_link(fleet), False, []
+        self.uptime_s = 0
         if self.kind is Kind.REACTS_TO_CHANGES:
             react_at_once(self.live, self._react)
         while self.lacks_children:
@@ -250,6 +258,7 @@ class Application:
             fleet.settle()
         _stop(self, fault)
         self.live, self.has_problem, self.has_failed = None, False, fault in (Fault.CRASH, Fault.KILL)
+        self.failures_in_a_row = self.failures_in_a_row + 1 if self.has_failed else 0
 
 
 def _stop(process, fault):

@@ -127,7 +127,7 @@ class Evidence:
         if any(application.lacks_children for application in self._recycling):
             return True
         for group in self._groups:
-            if not all(application.is_responsive for application in self._running(group)):
+            if any(it.may_report_crash_loop or not it.is_responsive for it in self._running(group)):
                 return True
         return not all(map(self.can_test, planned_groups[: len(self._groups) + 1]))
 

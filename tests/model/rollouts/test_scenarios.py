@@ -156,6 +156,20 @@ def test_an_abort_does_not_block_a_rollout_of_another_key(world):
     assert roll_out(world, west_only(key="rate")) is Ending.REFUSED
 
 
+def test_a_retry_is_refused_until_a_canarys_crash_loop_has_cleared(world):
+    crashing = west_only({WEST_BEGINS: hit("west-1", Fault.CRASH, Fault.RETURN)})
+    assert roll_out(world, crashing) is Ending.ABORTED
+    assert roll_out(world, crashing) is Ending.ABORTED
+    assert roll_out(world, west_only()) is Ending.REFUSED
+    world.wait(600)
+    assert roll_out(world, west_only()) is Ending.COMPLETED
+
+
+def test_a_canary_that_returns_in_a_crash_loop_aborts_the_rollout(world):
+    world.inflict("west-1", Fault.CRASH, Fault.RETURN, Fault.CRASH)
+    assert roll_out(world, west_only({WEST_BEGINS: hit("west-1", Fault.RETURN)})) is Ending.ABORTED
+
+
 def test_a_rollback_is_refused_after_an_abort_until_the_next_push(world):
     world.push("size")
     assert roll_out(world, ALARM) is Ending.ABORTED

@@ -73,12 +73,13 @@ class Trial:
         rivals = self._ledger.in_effect()
         suspects = self._find_suspects()
         has_unhealthy_suspect = any(it.has_failed or it.has_problem for it in suspects)
-        has_hung_suspect = any(it.is_hung for it in suspects)  # It has a problem only if it has missed a push.
+        # A hung canary has a problem only if it has missed a push.
+        has_doubtful_suspect = any(it.is_hung or it.may_report_crash_loop for it in suspects)
         result = self._run_operator()
         published = [group for group in self._script.groups if self._find_own_pushes(f"app@{group}")]
         if not published:
             can_test = all(map(self._evidence.can_test, self._script.groups))
-            may_refuse = rivals or has_unhealthy_suspect or has_hung_suspect or not can_test
+            may_refuse = rivals or has_unhealthy_suspect or has_doubtful_suspect or not can_test
             assert self._link.is_cut or may_refuse, "a rollout with healthy canaries was refused"
             self._world.check()
             return Ending.REFUSED

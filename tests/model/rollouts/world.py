@@ -107,6 +107,8 @@ class World:
         self.fleet.advance(seconds)
         self._time.skip(seconds)
         self.ledger.now_s += seconds
+        for application in self.applications:
+            application.uptime_s += seconds
 
     def check(self):
         """Every application that can receive pushes holds what the ledger implies."""
