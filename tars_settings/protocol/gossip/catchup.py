@@ -121,9 +121,10 @@ class CatchUp:
 
     @property
     def lacks_trust(self) -> bool:
-        """Whether the broker's trust document is missing or older than this peer's."""
+        """Whether the broker's trust document is known to be missing, or older than this peer's."""
         trust = self.store.topics.trust
-        return not self._unacked and not self.has_foreign_trust and lacks_lines(self.store, trust, self.retained_ids)
+        is_unknown = bool(self._unacked) or self.has_foreign_trust or trust in self.denied
+        return not is_unknown and lacks_lines(self.store, trust, self.retained_ids)
 
     @property
     def is_complete(self) -> bool:
@@ -222,8 +223,6 @@ class CatchUp:
         """Merge a message into the copy of the store."""
         self._record_progress(now_s, is_retained=event.retained)
         ids = self.store.add(event.topic, event.payload)
-        if event.topic == self.store.topics.trust and event.topic in self.denied:
-            return  # An operator's wildcard has brought it (R8). No end marker can follow.
         if event.retained or event.topic not in self._unacked:
             # A live message that precedes the SUBACK is delivered again afterwards if the broker retained it.
             record_retained(self.retained_ids, event.topic, ids)

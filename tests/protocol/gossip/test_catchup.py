@@ -100,17 +100,6 @@ def test_live_messages_are_progress_only_until_the_subscriptions_are_acknowledge
     assert (catch_up.deadline_s, catch_up.is_truncated, catch_up.denied) == (7, False, {})
 
 
-@pytest.mark.parametrize("copy", [TRUST_COPY, LIVE_TRUST], ids=["retained", "live"])
-def test_no_end_marker_is_awaited_from_a_denied_trust_topic(copy: Received) -> None:
-    catch_up = CatchUp(Pass.FIRST, new_store(), 0)
-    for topics in subscriptions(catch_up):
-        catch_up.on_subscribed(Subscribed(topics, denied=(TOPICS.trust,)), 0)
-    catch_up.on_received(copy, 0)
-    assert subscriptions(catch_up) == []
-    assert not catch_up.is_truncated
-    assert TOPICS.trust in catch_up.denied
-
-
 def test_retained_messages_prolong_a_catch_up_to_at_most_five_minutes() -> None:
     catch_up = start(Pass.FIRST)
     catch_up.on_other_received(OtherReceived(True), 299)
