@@ -32,7 +32,7 @@ CHANGING_TEXT = {
     r'("fingerprint": ")-?[0-9a-f]+"': r'\g<1>15e5171b"',
     r'("id": ?")[0-9a-f]{8}"': r'\g<1>2eba7a5c"',
     r"\d{4}-\d\d-\d\d \d\d:\d\d": "2026-01-31 19:30",
-    r"\b1[7-9]\d{8}\b": "1790000000",
+    r"\b[1-9]\d{9}\b": "1790000000",
     r"\b\d+\.\d+\.\d+\b": "1.2.3",
     r"\b3h19m\b": "3h20m",
     r"\b\d+ (second|minute)s? ago\b": "just now",

@@ -76,7 +76,7 @@ class LaterRelease:
         group["deltas"] = [{"epoch": 1, "at": 1, "set": {"language": "xx"}}]
         topic = self.topics.journal(f"{SCOPE}@berlin", self.ann.key_id)
         self.publish(topic, self.sign("journal", group, self.ann))
-        status = {"state": "resting", "at": 1_800_000_000, "mood": {"is": "good"}}
+        status = {"state": "resting", "at": int(time.time()), "mood": {"is": "good"}}
         self.publish(self.topics.status("tts-worker", "garage"), json.dumps(status))
         names = ("news", "_schema", "_plan/x", "_status/kitchen/log")
         unknown = [f"{self.topics.prefix}/{SCOPE}/{name}" for name in names]

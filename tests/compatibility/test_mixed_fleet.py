@@ -6,7 +6,7 @@
 import os
 import subprocess
 import sys
-import time
+from datetime import date, timedelta
 from pathlib import Path
 from unittest.mock import patch
 
@@ -18,7 +18,7 @@ from tests.compatibility.released_fleet import ReleasedFleet, read_fleet
 from tests.compatibility.releases import each_release
 from tests.compatibility.settings import SttSettings
 from tests.support.brokers import Mosquitto
-from tests.support.clocks import fixed_clock
+from tests.support.clocks import clock_on, fixed_clock
 from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet
 from tests.support.old_release import OldRelease, OldWorker
@@ -212,11 +212,12 @@ def test_the_last_push_stays_the_last_one_after_a_writer_has_left(
 
 def test_a_revocation_since_today_does_not_keep_what_the_thief_has_just_pushed(fleet: ReleasedFleet) -> None:
     """As with the first release, it can be the first command since the theft."""
-    with patch("time.time", return_value=time.time() - 86_400):
+    today = date.today()
+    with clock_on(today - timedelta(days=1)):
         fleet.ben.type("push", "stt-worker@hall", "volume=1", "--yes")
         fleet.ann.type("list")
     fleet.ben.type("push", "stt-worker@hall", "volume=9", "--yes")
-    lost = fleet.ann.read("keys", "revoke", "ben", "--since", time.strftime("%Y-%m-%d"))
+    lost = fleet.ann.read("keys", "revoke", "ben", "--since", today)
     assert "volume" in {value["key"] for value in lost}
     assert fleet.ann.read("get", "stt-worker@hall", "volume", "--reveal") == 1
 

@@ -3,8 +3,8 @@
 import os
 import pwd
 import shutil
-import time
 from collections.abc import Callable
+from datetime import date, timedelta
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -20,7 +20,7 @@ from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.writing import journal_writer
 from tests.support.brokers import Mosquitto
-from tests.support.clocks import fixed_clock
+from tests.support.clocks import clock_on, fixed_clock
 from tests.support.closed_ports import closed_port
 from tests.support.command_line import (
     TOPICS,
@@ -373,19 +373,17 @@ def test_values_stay_that_were_known_before_the_theft_whatever_the_clock_of_the_
     ann: Person, bob: Person, join: Join, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """J6."""
-    kitchen, now_s = join("kitchen"), time.time()
-    with monkeypatch.context() as yesterday:
-        yesterday.setattr(time, "time", lambda: now_s - 86400)
+    kitchen, today = join("kitchen"), date.today()
+    with clock_on(today - timedelta(days=1)):
         bob.type("push", "stt-worker", "vad_threshold=0.4", "audio.gain=2")
         ann.type("list", "stt-worker")
     monkeypatch.setattr(journal_writer, "COMPLETE_DELTAS", 1)  # Bob's journal forgets the value from yesterday.
-    with monkeypatch.context() as three_days_ago:
-        three_days_ago.setattr(time, "time", lambda: now_s - 3 * 86400)
+    with clock_on(today - timedelta(days=3)):
         for _ in range(2):
             bob.type("push", "stt-worker", "vad_threshold=0.9", "silence_s=9")
         bob.type("push", "_all", "log_level=DEBUG")
     ann.type("list", "stt-worker")
-    lost = ann.read("keys", "revoke", "bob", "--since", time.strftime("%Y-%m-%d"))
+    lost = ann.read("keys", "revoke", "bob", "--since", today)
     assert {value["key"] for value in lost} == {"vad_threshold", "silence_s", "log_level"}
     before = SttSettings(vad_threshold=0.4, audio=Audio(gain=2))
     wait_until(lambda: kitchen.current.model_dump() == before.model_dump())

@@ -6,6 +6,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import date, timedelta
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -18,6 +19,7 @@ from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.writing import journal_writer
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import clock_on
 from tests.support.command_line import Person, invent_worker
 from tests.support.rollouts import make_canaries
 from tests.support.waiting import wait_until
@@ -187,18 +189,15 @@ def test_watch_dates_a_lost_connection(ann: Person, broker: Mosquitto) -> None:
         assert not find("hall: offline").startswith(("1969", "1970"))
 
 
-def test_values_kept_by_since_are_the_replacement(
-    ann: Person, bob: Person, kitchen: Live[Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    now_s = time.time()
-    with monkeypatch.context() as yesterday:
-        yesterday.setattr(time, "time", lambda: now_s - 86400)
+def test_values_kept_by_since_are_the_replacement(ann: Person, bob: Person, kitchen: Live[Any]) -> None:
+    today = date.today()
+    with clock_on(today - timedelta(days=1)):
         bob.type("push", SERVICE, "vad_threshold=0.4")
         ann.type("list", SERVICE)
     bob.type("push", SERVICE, "vad_threshold=0.9")
     ann.type("list", SERVICE)
     with watching(ann) as find:
-        since = time.strftime("%Y-%m-%d")
+        since = today.isoformat()
         shown = ann.type_on_terminal("keys", "revoke", "bob", "--since", since, answers={"Keep all of them": "n"})
         assert " ".join(shown.split()).count("vad_threshold 0.9 0.4 (by bob") == 2
         # `watch` can see the moment before the kept values arrive, and must then correct itself.

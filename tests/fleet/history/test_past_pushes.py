@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
@@ -110,7 +111,8 @@ def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callabl
     assert "vad_threshold: 0.6 → 0.7" in ann.type("history", "--search", "VAD 0.7", "--since", "yesterday")
     assert [push["reason"] for push in ann.read("history", "--search", "kitchen")] == ["noisy kitchen"]
     assert len(ann.read("history", "--by", "ann", "--since", "3d")) == 3
-    assert ann.read("history", "--by", "ben") == ann.read("history", "--since", "2100-01-31") == []
+    tomorrow = date.today() + timedelta(days=1)
+    assert ann.read("history", "--by", "ben") == ann.read("history", "--since", tomorrow) == []
 
 
 @pytest.mark.in_memory
