@@ -124,7 +124,7 @@ class AedesNode(Server):
         path.write_text(replace_all(_read_only_block("json"), replacements))
         command = read_file(PAGE, "aedes.service").partition("ExecStart=")[2].splitlines()[0]
         paths = {"/usr/bin/node": find_program("node"), "/opt/aedes": self._installation, "/etc/aedes/node.json": path}
-        return replace_all(command, paths).split()
+        return shlex.split(replace_all(command, {name: shlex.quote(str(path)) for name, path in paths.items()}))
 
     def wait_until_ready(self) -> None:
         # A refused MQTT connection would move this node to the end of the list, also in workers that are forked later.

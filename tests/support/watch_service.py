@@ -19,7 +19,8 @@ IS_READY = "Waiting for changes"
 
 def read_unit() -> str:
     """Return the page's unit, for the tars-settings that is being tested."""
-    return replace_all(read_example(str(UNIT)), {"/opt/tars-settings/bin": Path(sys.executable).parent})
+    program = shlex.quote(str(Path(sys.executable).with_name("tars-settings")))
+    return replace_all(read_example(str(UNIT)), {"/opt/tars-settings/bin/tars-settings": program})
 
 
 class WatchService:

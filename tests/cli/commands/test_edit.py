@@ -53,7 +53,7 @@ def edit(change: Callable[..., Any], tmp_path: Path, monkeypatch: pytest.MonkeyP
         lines = ["import re, sys", "text = open(sys.argv[1], encoding='utf-8').read()", program]
         lines += [f"open(sys.argv[1], 'w', encoding={encoding!r}, newline='\\r\\n').write(text)"]
         (tmp_path / "editor.py").write_text("\n".join(lines))
-        monkeypatch.setenv("VISUAL", f"{sys.executable} {tmp_path / 'editor.py'}")
+        monkeypatch.setenv("VISUAL", shlex.join([sys.executable, str(tmp_path / "editor.py")]))
         return change(AppSettings, "edit", **options)
 
     return edit

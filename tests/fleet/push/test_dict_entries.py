@@ -1,6 +1,7 @@
 """Entries of dicts, whose names can be anything: `quotas.living-room`, `limits.llama3:8b`."""
 
 import json
+import shlex
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -122,7 +123,7 @@ def test_each_way_to_set_and_show_an_entry_takes_any_name(
     program = "import sys, pathlib; file = pathlib.Path(sys.argv[1]); text = file.read_text('utf-8')\n"
     program += "file.write_text(text.replace('1000', '2000'), 'utf-8')"
     (tmp_path / "editor.py").write_text(program)
-    monkeypatch.setenv("VISUAL", f"{sys.executable} {tmp_path / 'editor.py'}")
+    monkeypatch.setenv("VISUAL", shlex.join([sys.executable, str(tmp_path / "editor.py")]))
     ann.type("edit", "app")
     assert worker.current.limits == wanted | {names[0]: 2000}
     ann.type("export", tmp_path / "backup")
