@@ -1,4 +1,4 @@
-"""The tests neither see the developer's variables nor reach the developer's fleet."""
+"""The tests neither see the developer's variables and login, nor reach the developer's fleet."""
 
 import os
 import subprocess
@@ -28,3 +28,8 @@ def test_so_it_does_in_the_shell_of_an_operator(tmp_path):
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", test]
     done = subprocess.run(command, env=os.environ | shell, capture_output=True, text=True, check=False)
     assert "1 passed" in done.stdout, done.stdout + done.stderr
+
+
+def test_pushes_have_the_same_author_whoever_runs_the_tests(tars_fleet):
+    tars_fleet.push("app", {"rate": 2}, force=True)
+    assert [push.by for push in tars_fleet.history("app")] == ["tester"]
