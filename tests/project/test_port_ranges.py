@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.support.history import ROOT
-from tests.support.port_ranges import RANGE_SIZE, free_port
+from tests.support.port_ranges import RANGE_SIZE, RANGE_STARTS, free_port
 
 WITH_ONE_RANGE = """
 import sys
@@ -66,3 +66,9 @@ def test_another_process_cannot_claim_the_same_range() -> None:
 def test_a_forked_child_claims_its_own_range() -> None:
     parent_port, child_port = map(int, run(BEFORE_AND_AFTER_FORK).stdout.split())
     assert range_start(parent_port) != range_start(child_port)
+
+
+def test_two_runs_on_a_large_machine_have_enough_ranges(pytestconfig, monkeypatch) -> None:
+    monkeypatch.setenv("PYTEST_XDIST_AUTO_NUM_WORKERS", "64")  # xdist takes this as the number of cores.
+    processes = pytestconfig.hook.pytest_xdist_auto_num_workers(config=pytestconfig)
+    assert 2 * processes < len(RANGE_STARTS)

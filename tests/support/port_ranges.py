@@ -15,6 +15,8 @@ from collections.abc import Iterator
 RANGE_SIZE = 250
 RANGE_STARTS = range(10_000, 32_000, RANGE_SIZE)
 """Below the ports that the system gives to outgoing connections, so that a restarted server gets its port back."""
+MAX_TEST_PROCESSES = 32
+"""The limit of `pytest -n auto`. It leaves ranges for the programs that tests start, and for a second run."""
 
 
 def free_port() -> int:
