@@ -166,9 +166,9 @@ def with_orders(*default: Order, release: Sequence[Order] = ORDERS) -> pytest.Ma
 
 
 def answer(site: Site, command: str) -> tuple[int, str]:
-    """Run a command on a new host, and return its exit code and its output without ages and the host's name."""
+    """Run a command on a new host, and return its exit code and its output without times and the host's name."""
     result = site.new_host().run(*(word.format(site=site) for word in command.split()))
-    return result.exit_code, re.sub(r"(\d+\w )+ago *|just now *|host-\w+", "", result.output)
+    return result.exit_code, re.sub(r'(\d+\w )+ago *|just now *|"since": \d+|host-\w+', "", result.output)
 
 
 def late_notes(output: str) -> list[str]:
