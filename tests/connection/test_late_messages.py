@@ -150,11 +150,6 @@ def shared_site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         yield site
 
 
-@pytest.fixture(autouse=True)
-def _ignore_installed_mosquitto(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(doctor, "MOSQUITTO_DIRECTORY", tmp_path / "absent")
-
-
 def with_orders(*default: Order, release: Sequence[Order] = ORDERS) -> pytest.MarkDecorator:
     """Run a test with one seed of the *default* orders, and before a release with all orders and seeds."""
     cases = []

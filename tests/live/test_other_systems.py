@@ -25,6 +25,11 @@ with join(WebSettings) as live:
 print(WebSettings().volume)
 """
 COMMAND = "from tars_settings.cli import main; main()"
+WITHOUT_INSTALLED_MOSQUITTO = """
+from pathlib import Path
+from tars_settings.cli.commands import doctor
+doctor.MOSQUITTO_DIRECTORY = Path("absent")
+"""
 
 
 def run(system: str, program: str, variables: dict[str, str], *arguments: str) -> str:
@@ -60,7 +65,7 @@ def test_all_steps_from_a_new_fleet_to_a_push_work_on_windows(broker: Mosquitto,
         "Revision 1 of web"
     )
     assert "Gr\\u00fc\\u00dfe" in run("windows", COMMAND, variables, "get", "web", "greeting", "--reveal", "--json")
-    assert "permissions are not checked" in run("windows", COMMAND, variables, "doctor")
+    assert "permissions are not checked" in run("windows", WITHOUT_INSTALLED_MOSQUITTO + COMMAND, variables, "doctor")
 
 
 def test_windows_has_no_unix_sockets() -> None:

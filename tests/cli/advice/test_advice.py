@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from tars_settings.cli.commands import doctor
 from tars_settings.errors import BrokerError
 from tars_settings.fleet.snapshot.advice import ADVICE
 from tars_settings.fleet.snapshot.notes import PROBLEMS, REMARKS
@@ -58,7 +57,6 @@ def scene(
     set_runtime: SetRuntime,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Scene:
-    monkeypatch.setattr(doctor, "MOSQUITTO_DIRECTORY", tmp_path / "etc")
     return Scene(ann, workers, broker, tmp_path, set_runtime, monkeypatch)
 
 
