@@ -1,0 +1,34 @@
+"""Reads the options in mosquitto's configuration files that `doctor` checks."""
+
+import re
+from pathlib import Path
+
+from msgspec import Struct
+
+from tars_settings.connection.address import DEFAULT_PORTS
+
+
+class MosquittoConfig(Struct, frozen=True):
+    """What a configuration file and the files that it includes say about a broker."""
+
+    ports: list[int]
+    has_persistence: bool
+    """Whether any file turns it on. The high-availability guide turns it off again, on purpose."""
+    has_persistence_location: bool
+
+
+def read_mosquitto_config(path: Path) -> MosquittoConfig:
+    """Read a configuration file and those that it includes. Raises OSError if any is missing or unreadable."""
+    main_text = path.read_text(encoding="utf-8", errors="replace")
+    texts = [main_text]
+    for directory in re.findall(r"^\s*include_dir\s+(.*\S)", main_text, re.MULTILINE):
+        for included in (path.parent / directory).iterdir():  # `glob` would hide that the directory is unreadable.
+            if included.suffix == ".conf":
+                texts.append(included.read_text(encoding="utf-8", errors="replace"))
+    text = "\n".join(texts)
+    ports = [int(port) for port in re.findall(r"^\s*(?:listener|port)\s+(\d+)", text, re.MULTILINE)]
+    return MosquittoConfig(
+        ports=ports or [DEFAULT_PORTS["mqtt"]],
+        has_persistence=bool(re.search(r"^\s*persistence\s+true", text, re.MULTILINE)),
+        has_persistence_location=bool(re.search(r"^\s*persistence_location\s", text, re.MULTILINE)),
+    )
