@@ -12,6 +12,9 @@ from typing import Any
 MAX_GROWTH = 12
 """How many times the lines an input of ten times the size may take."""
 
+MIN_GROWTH = 5
+"""With less, the count has missed the work, for example on a thread that was already running."""
+
 
 def count_lines(action: Callable[[], object]) -> int:
     """Run *action*, and return how many lines it executed, also on the threads that it started."""
@@ -33,7 +36,7 @@ def count_lines(action: Callable[[], object]) -> int:
 
 
 def assert_linear(prepare: Callable[[int], Callable[[], object]], size: int) -> None:
-    """Assert that ten times as many further items add at most `MAX_GROWTH` times the lines.
+    """Assert that ten times as many further items add `MIN_GROWTH` to `MAX_GROWTH` times the lines.
 
     `prepare(size)` builds an input and returns the action to measure. The lines for a single item are subtracted,
     because the fixed cost of a command would hide the growth.
@@ -42,4 +45,6 @@ def assert_linear(prepare: Callable[[int], Callable[[], object]], size: int) -> 
     fixed = count_lines(prepare(1))
     small = count_lines(prepare(1 + size)) - fixed
     large = count_lines(prepare(1 + 10 * size)) - fixed
-    assert large <= MAX_GROWTH * small, f"{size} items add {small} lines, but {10 * size} add {large}"
+    counts = f"{size} items add {small} lines, and {10 * size} add {large}"
+    assert 0 < MIN_GROWTH * small <= large, f"the work was not counted: {counts}"
+    assert large <= MAX_GROWTH * small, f"the work is not linear: {counts}"

@@ -1,5 +1,6 @@
 """Showing a change to a dict is linear in the dict's entries."""
 
+import asyncio
 import json
 from contextlib import ExitStack, closing
 from functools import partial
@@ -11,6 +12,12 @@ from tars_settings import Settings
 from tars_settings.testing import InMemoryFleet
 from tests.growth.lines import assert_linear
 from tests.model.answers.surfaces import Surfaces
+
+
+@pytest.fixture(autouse=True)
+def serve_on_new_threads(monkeypatch):
+    """Only new threads are counted. AnyIO reuses those of earlier event loops, and asyncio does not."""
+    monkeypatch.setattr("anyio.to_thread.run_sync", asyncio.to_thread)
 
 
 class Tenant(BaseModel):
