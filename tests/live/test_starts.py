@@ -72,14 +72,14 @@ def test_a_worker_that_may_not_follow_keeps_the_stored_values_and_says_so(
     push(0.7)
     caplog.clear()
     monkeypatch.setenv("TARS_SETTINGS_FOLLOW", "no")
-    number_of_threads = threading.active_count()
+    earlier_threads = set(threading.enumerate())
     with join(SttSettings) as live:
         assert live.wait_until_ready(), "it has nothing to wait for"
         wait_until(lambda: operator.workers()[0].status.problems)
         push(0.8)
         assert [live.current.vad_threshold, SttSettings().vad_threshold, fetch(SttSettings).vad_threshold] == [0.6] * 3
         assert [(w.is_online, w.status.problems) for w in operator.workers()] == [(False, (FROZEN_MESSAGE,))]
-        wait_until(lambda: threading.active_count() == number_of_threads)
+        wait_until(lambda: earlier_threads.issuperset(threading.enumerate()))
     assert (
         caplog.messages
         == ["SttSettings is frozen by TARS_SETTINGS_FOLLOW: using cached values, without live updates"] * 2
