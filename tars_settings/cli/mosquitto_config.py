@@ -1,6 +1,7 @@
 """Reads the options in mosquitto's configuration files that `doctor` checks."""
 
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -29,6 +30,19 @@ def read_mosquitto_config(path: Path) -> MosquittoConfig:
     ports = [int(port) for port in re.findall(r"^\s*(?:listener|port)\s+(\d+)", text, re.MULTILINE)]
     return MosquittoConfig(
         ports=ports or [DEFAULT_PORTS["mqtt"]],
-        has_persistence=bool(re.search(r"^\s*persistence\s+true", text, re.MULTILINE)),
+        has_persistence=_enables_persistence(text),
         has_persistence_location=bool(re.search(r"^\s*persistence_location\s", text, re.MULTILINE)),
     )
+
+
+def find_file_with_persistence(directory: Path) -> Path | None:
+    """Return a readable configuration file below *directory* that turns persistence on, whether it is used or not."""
+    for path in sorted(directory.rglob("*.conf")):
+        with suppress(OSError):
+            if _enables_persistence(path.read_text(encoding="utf-8", errors="replace")):
+                return path
+    return None
+
+
+def _enables_persistence(text: str) -> bool:
+    return bool(re.search(r"^\s*persistence\s+true", text, re.MULTILINE))
