@@ -49,7 +49,7 @@ class Match(NamedTuple):
 
 
 Order = Callable[[Sequence[Match], Random], Iterator[float]]
-"""Yields, for each match of one packet, by how many seconds it trails the acknowledgement."""
+"""Yields, for each match of one packet, by how many seconds it trails the acknowledgement. Infinity drops it."""
 
 
 def in_order(matches: Sequence[Match], _random: Random) -> Iterator[float]:
@@ -194,7 +194,8 @@ class _LateConnection(Connection):
             matches += [Match(topic_filter, message) for message in messages]
         self._hold(Subscribed(tuple(topics)))
         for match, delay_s in zip(matches, self._late.order(matches, self._random), strict=True):
-            self._hold(match.message, delay_s)
+            if delay_s < math.inf:
+                self._hold(match.message, delay_s)
 
     def wake(self) -> None:
         self._is_woken = True
