@@ -167,7 +167,7 @@ def aedes_cluster(installation: Path, redis: Redis, directory: Path) -> Iterator
             stack.push(node)
         start_nodes(nodes)
         servers = {f"node-{number}:8883": f"{node.host}:{node.port}" for number, node in enumerate(nodes, 1)}
-        url = read_file(PAGE, "aedes.env").split('"')[1]
+        url = read_file(PAGE, "cluster.env").split('"')[1]
         yield Cluster(nodes, replace_all(url, servers | {"/etc/ssl/certs/ca.pem": certificate.ca}))
 
 
