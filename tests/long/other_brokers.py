@@ -1,21 +1,24 @@
 """A fleet on all brokers of docs/reference/brokers.rst, with their real waiting times. Run it with `tox -e brokers`."""
 
 import itertools
-import os
 import socket
-from base64 import b64encode
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from pydantic import Field
 
-from tars_settings import Fleet, Settings, join
-from tars_settings.errors import BrokerError, PushError
-from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.live.live import Live
+from tests.long import broker_checks
+from tests.long.broker_checks import (
+    RECOVERY_TIMEOUT_S,
+    Computers,
+    LargeFleetChecks,
+    PushChecks,
+    SttSettings,
+    WildcardChecks,
+)
 from tests.support.brokers import Mosquitto
 from tests.support.large_reads import check_large_reads, is_broker_late
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
@@ -24,48 +27,8 @@ from tests.support.servers import refuse_mqtt_5
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
-RECOVERY_TIMEOUT_S = 200.0
-"""How long a cluster and its workers may need after the loss of a node. Mostly, a few seconds are enough."""
-
-
-class SttSettings(Settings, service="stt-worker"):
-    vad_threshold: float = Field(default=0.5, ge=0, le=1)
-    words: list[str] = []
-
-
-class Computers:
-    """The computers of a new fleet, in one process. Each has a name and a directory of its own."""
-
-    def __init__(self, url: str, directory: Path, stack: ExitStack) -> None:
-        self._directory = directory
-        self._stack = stack
-        self._switch_to("operator")
-        os.environ.update(create_fleet(url).environment)
-
-    def start_worker(self, name: str, url: str = "") -> Live[SttSettings]:
-        """Let a worker join, and wait until it is ready."""
-        self._switch_to(name, url)
-        live = self._stack.enter_context(join(SttSettings))
-        assert live.wait_until_ready(RECOVERY_TIMEOUT_S), live.status
-        return live
-
-    def operate(self, url: str = "", **options: Any) -> Fleet:
-        """Return the operator's side."""
-        self._switch_to("operator", url)
-        return Fleet(**options)
-
-    def push(self, vad_threshold: float, url: str = "") -> None:
-        """Push as a patient person does: again after an error."""
-        for _ in range(20):
-            with suppress(BrokerError), self.operate(url) as fleet:
-                fleet.push("stt-worker", {"vad_threshold": vad_threshold}, force=True)
-                return
-        raise AssertionError("no push succeeds")
-
-    def _switch_to(self, name: str, url: str = "") -> None:
-        os.environ |= {"TARS_SETTINGS_INSTANCE": name, "TARS_SETTINGS_STATE_DIR": str(self._directory / name)}
-        if url:
-            os.environ["TARS_SETTINGS_BROKER"] = url
+computers = broker_checks.computers
+owner = broker_checks.owner
 
 
 @pytest.fixture
@@ -117,19 +80,28 @@ def broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
         yield running
 
 
-@pytest.fixture
-def computers(broker: Broker, new_fleet: Callable[[str], Computers], monkeypatch: pytest.MonkeyPatch) -> Computers:
-    monkeypatch.setenv("TARS_SETTINGS_PREFIX", f"test-{os.urandom(4).hex()}")
-    return new_fleet(broker.url)
+@pytest.fixture(scope="module")
+def url(broker: Broker) -> str:
+    return broker.url
 
 
-def test_workers_follow_pushes_and_a_newcomer_has_them_all(computers: Computers) -> None:
-    kitchen, hall = computers.start_worker("kitchen"), computers.start_worker("hall")
-    with computers.operate() as fleet:
-        assert fleet.push("stt-worker", {"vad_threshold": 0.6}, force=True).is_ok
-        assert fleet.push("stt-worker@hall", {"vad_threshold": 0.7}, force=True).is_ok
-    wait_until(lambda: (kitchen.current.vad_threshold, hall.current.vad_threshold) == (0.6, 0.7))
-    assert computers.start_worker("cellar").current.vad_threshold == 0.6
+@pytest.fixture(scope="module")
+def prefix() -> str:
+    return "test"
+
+
+class TestPushes(PushChecks):
+    pass
+
+
+@pytest.mark.parametrize("broker", BROKERS.keys() - {"rabbitmq"}, indirect=True)
+class TestWildcards(WildcardChecks):
+    pass
+
+
+@pytest.mark.parametrize("broker", ["mosquitto", "mosquitto-mqtt-3", "nats"], indirect=True)
+class TestLargeFleet(LargeFleetChecks):
+    pass
 
 
 def test_a_broker_that_lost_everything_gets_it_back_from_a_worker(broker: Broker, computers: Computers) -> None:
@@ -137,33 +109,6 @@ def test_a_broker_that_lost_everything_gets_it_back_from_a_worker(broker: Broker
     computers.push(0.6)
     broker.forget_everything()
     wait_until(has_value(0.6, computers.start_worker("cellar")))
-
-
-def test_a_temporary_value_ends(computers: Computers) -> None:
-    values: list[float] = []
-    computers.start_worker("kitchen").on_change(lambda change: values.append(change.new.vad_threshold))
-    with computers.operate() as fleet:
-        fleet.push("stt-worker", {"vad_threshold": 0.6}, for_s=2, force=True)
-    wait_until(lambda: values == [0.6, 0.5])
-
-
-def test_the_largest_journal_reaches_a_newcomer(computers: Computers) -> None:
-    words = [b64encode(os.urandom(3000)).decode() for _ in range(20)]
-    with computers.operate() as fleet:
-        assert fleet.push("stt-worker", {"words": words}, force=True).is_stored
-        with pytest.raises(PushError, match="too large"):
-            fleet.push("stt-worker", {"words": [*words, *words[:2]]}, force=True)
-    assert computers.start_worker("kitchen").current.words == words
-
-
-@pytest.mark.parametrize("broker", BROKERS.keys() - {"rabbitmq"}, indirect=True)
-def test_an_operator_sees_who_refuses_a_push(computers: Computers) -> None:
-    for name in ("kitchen", "hall"):
-        computers.start_worker(name)
-    with computers.operate() as fleet:
-        assert fleet.services() == ["stt-worker"]
-        result = fleet.push("stt-worker", {"vad_threshold": 7}, force=True)
-    assert [refusal.worker for refusal in result.refused] == ["stt-worker@hall", "stt-worker@kitchen"]
 
 
 @pytest.mark.parametrize("broker", BROKERS.keys() - {"rabbitmq"}, indirect=True)
