@@ -131,12 +131,15 @@ def test_changed_fields_are_found_inside_models_but_not_inside_dicts() -> None:
 def test_a_change_inside_an_assigned_object_updates_the_assignment() -> None:
     known = {("value",): Assigned(Node(value=1), {}), ("other", "value"): Assigned(1, {})}
     built, settings = Node(value=Node(value=1), other=Node(value=1)), Node(value=Node(value=2), other=None)
-    assert record_assigned(known, built, settings, []) == {("value",): (Node(value=2), {}), ("other",): (None, {})}
+    assert record_assigned(known, built, settings, []) == {
+        ("value",): Assigned(Node(value=2), {}),
+        ("other",): Assigned(None, {}),
+    }
 
 
 def test_an_assigned_value_gives_way_when_the_pushes_at_its_key_change() -> None:
     first, part, whole = push(1, {"value.a": 1}), push(2, {"value.b": 2}), push(3, {"value": {"a": 3}})
     assigned = record_assigned({}, Node(value={"a": 1}), Node(value={"a": 9}), first)
-    outcomes = [active(assigned, build_origins(pushes)) for pushes in (first, first + part, first + whole, [])]
+    outcomes = [active(assigned, build_origins(pushes), set()) for pushes in (first, first + part, first + whole, [])]
     assert outcomes == [{("value",): []}, {("value",): part}, {}, {}]
-    assert overridden_leaves(assigned, assigned, build_origins(first + part)) == ["value.a"]
+    assert overridden_leaves(assigned, assigned, build_origins(first + part), set()) == ["value.a"]
