@@ -1,6 +1,5 @@
 """What workers on older versions cannot do: count work, mark open models, or follow rule K2 for dict entries."""
 
-import re
 from collections.abc import Collection, Iterable, Iterator
 from functools import reduce
 from typing import Any
@@ -14,14 +13,23 @@ from tars_settings.protocol.status import Status
 from tars_settings.protocol.store import JournalStore
 
 
+def _is_older_than(status: Status, version: tuple[int, int]) -> bool:
+    """Return whether a worker reports a release before this major and minor version. False if it reports none."""
+    try:
+        major, minor, _patch = status.release.split(".", 2)
+        return (int(major), int(minor)) < version
+    except ValueError:
+        return False
+
+
 def can_count_work(status: Status) -> bool:
     """Return whether a worker runs 0.9.0 or later."""
-    return not re.match(r"0\.[0-8]\.", status.release)
+    return not _is_older_than(status, (0, 9))
 
 
 def marks_open_models(status: Status) -> bool:
     """Return whether a worker runs 0.10.0 or later. In older schemas, `extra="allow"` looks like `extra="ignore"`."""
-    return bool(status.release) and not re.match(r"0\.\d\.", status.release)
+    return bool(status.release) and not _is_older_than(status, (0, 10))
 
 
 def is_on_first_entry_version(status: Status) -> bool:
