@@ -112,3 +112,33 @@ def test_an_object_of_the_application_is_not_searched() -> None:
     session = Session()
     session.owner = session
     assert mask_with(Any, session, "at localhost") == "at localhost"
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"max_tokens": 1000}, {"maxNewTokens": [1000]}, {"token_limit": 1000}, {"reserved_tokens": {"query": 1000}}],
+)
+def test_a_token_count_is_not_masked_in_other_numbers(options: dict[str, Any]) -> None:
+    model = create_model("App", options=(dict[str, Any], ...))
+    assert Redactor(model, {"options": options}).mask(10000) == 10000
+
+
+@pytest.mark.parametrize(
+    ("annotation", "options"),
+    [
+        (dict, {"token": 4711}),
+        (dict, {"input_token": 4711}),
+        (dict, {"access_tokens": [4711]}),
+        (dict, {"tokens": {"max": 4711}}),
+        (dict, {"max_tokens": "4711"}),
+        (dict, {"max_tokens": Secret(4711)}),
+        (dict, {"token_limit_password": 4711}),
+        (dict, {"token_limits": {"key": 4711}}),
+        (dict, {"secrets": {"chat": {"max_tokens": 4711}}}),
+        (dict[str, Secret[int]], {"max_tokens": 4711}),
+    ],
+)
+def test_a_secret_that_resembles_a_token_count_is_masked(annotation: Any, options: dict[str, Any]) -> None:
+    for name in ("options", "token_limits"):
+        fields: dict[str, Any] = {name: (annotation, ...)}
+        assert Redactor(create_model("App", **fields), {name: options}).mask("no 4711") == f"no {MASK}"
