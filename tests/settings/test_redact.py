@@ -128,7 +128,7 @@ def test_a_token_count_is_not_masked_in_other_numbers(options: dict[str, Any]) -
     [
         (dict, {"token": 4711}),
         (dict, {"input_token": 4711}),
-        (dict, {"access_tokens": [4711]}),
+        (dict, {"input_access_tokens": [4711]}),
         (dict, {"tokens": {"max": 4711}}),
         (dict, {"max_tokens": "4711"}),
         (dict, {"max_tokens": Secret(4711)}),
