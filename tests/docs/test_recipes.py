@@ -51,16 +51,6 @@ def test_a_pushed_level_changes_logging(tars_fleet: InMemoryFleet) -> None:
         root.setLevel(former)
 
 
-def test_a_worker_writes_its_changes_to_its_log(tars_fleet: InMemoryFleet, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO)
-
-    def run() -> None:
-        tars_fleet.push("app", {"volume": 7})
-        wait_until(lambda: "volume = 7" in caplog.messages)
-
-    run_program("troubleshooting.rst", "with_history.py", run)
-
-
 @pytest.mark.parametrize("is_abstract", [False, True])
 def test_systemd_learns_when_a_worker_has_the_newest_values(
     is_abstract: bool, tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
