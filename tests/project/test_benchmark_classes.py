@@ -1,4 +1,4 @@
-"""The benchmark's settings class is the one that docs/reference/performance.rst describes."""
+"""The benchmark's settings class is the one that benchmarks/README.rst describes."""
 
 import pytest
 from pydantic import BaseModel
