@@ -156,7 +156,8 @@ class Host:
 
     def _to_arguments(self, model, tree):
         if self.shape.to_arguments:
-            return self.shape.to_arguments(model, overlay(tree, self.assigned), self.environment)
+            environment = {name: value for name, value in self.environment.items() if name not in self.assigned}
+            return self.shape.to_arguments(model, overlay(tree, self.assigned), environment)
         values = overlay(overlay(tree, self.environment), self.assigned)
         for text, default in self.shape.defaults.items():
             pushed = look_up(values, key := to_key(text))
