@@ -45,7 +45,20 @@ class RolloutCounts(ctypes.Structure):
         ("succeeded", ctypes.c_int64),
         ("failed", ctypes.c_int64),
         ("cancelled", ctypes.c_int64),
+        ("early_succeeded", ctypes.c_int64),
+        ("early_failed", ctypes.c_int64),
     )
+
+    def record(self, *, has_failed: bool, is_early: bool) -> None:
+        """Count a success or a failure. Those that began while a callback was loading the values are kept apart."""
+        if is_early and has_failed:
+            self.early_failed += 1
+        elif is_early:
+            self.early_succeeded += 1
+        elif has_failed:
+            self.failed += 1
+        else:
+            self.succeeded += 1
 
 
 class SubjectCounts(ctypes.Structure):
@@ -67,6 +80,7 @@ class SubjectCounts(ctypes.Structure):
             if counts.id == rollout_id.encode():
                 return counts, False
         oldest.succeeded = oldest.failed = oldest.cancelled = 0
+        oldest.early_succeeded = oldest.early_failed = 0
         oldest.id = rollout_id.encode()
         oldest.position = 1 + max(counts.position for counts in rollouts)
         return oldest, True
