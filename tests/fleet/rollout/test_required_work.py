@@ -1,5 +1,6 @@
 """An untested stage fails with `require_work`, and otherwise passes, with a warning if its workers may count."""
 
+import threading
 from asyncio import CancelledError
 from contextlib import suppress
 
@@ -79,6 +80,25 @@ def test_a_stage_without_a_success_is_rolled_back_and_gives_its_counts(tars_flee
     assert result.rollout.outcome in str(result.error)
     assert ([work.scope for work in result.work], result.warnings) == (["api@c1"], ())
     assert (canary.current.rate, other.current.rate) == (1, 1)
+
+
+@pytest.mark.parametrize("require_work", [False, True])
+def test_a_callback_that_outlasts_the_bake_leaves_a_busy_stage_untested(tars_fleet, canary, other, require_work):
+    def serve_with_rare_errors():
+        for number in range(100):
+            with suppress(ValueError), canary.track("requests"):
+                if number % 40 == 0:
+                    raise ValueError
+
+    is_loaded = threading.Event()
+    canary.on_change(lambda _: is_loaded.wait())
+    try:
+        result = roll_out(tars_fleet, require_work=require_work, c1=serve_with_rare_errors)
+    finally:
+        is_loaded.set()
+    assert other.current.rate == (1 if require_work else 7)
+    (explanation,) = [str(result.error)] if require_work else result.warnings
+    assert "on_change callback" in explanation
 
 
 @pytest.mark.parametrize(("model", "cause"), [(Api, "none has arrived"), (ApiWithoutQueries, "queries turned off")])
