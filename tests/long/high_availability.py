@@ -14,8 +14,12 @@ from tests.support.clusters import bridged_mosquittos, nats_cluster
 from tests.support.failover_trial import IDLE_SERVICE, SERVICE, Trial
 from tests.support.watch_service import WatchService
 
-FAULTS = {"kill": "start", "pause": "resume", "stop": "start"}
-"""The method of a node that causes each fault, and the method that ends it."""
+FAULTS = {
+    "mosquitto": {"kill": "start", "pause": "resume", "stop": "start"},
+    # As the manual advises: a resumed node can lack retained messages, and still pass the freshness probe.
+    "nats": {"kill": "start", "pause": "restart", "stop": "start"},
+}
+"""For each setup, the method of a node that causes each fault, and the method that ends it."""
 FAILOVER_TIMEOUT_S = 45.0
 REPAIR_TIMEOUT_S = 60.0
 LONG_OUTAGE_S = 130.0
@@ -47,12 +51,12 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, 
 
         trial.wait_until_settled()
         trial.use_new_hosts()
-        for fault, remedy in FAULTS.items():
+        for fault, remedy in FAULTS[setup].items():
             for index in indexes:
                 fail(index, fault)
                 getattr(cluster.nodes[index], remedy)()
                 trial.use_new_hosts(index)
-                trial.wait_until_settled(index, may_look_offline=may_fail)
+                trial.wait_until_settled(index)
 
         fail(0, "kill")
         down_until_s = time.monotonic() + LONG_OUTAGE_S
@@ -64,7 +68,7 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, 
 
         cluster.nodes[0].start()
         trial.wait_until_redundant()
-        trial.wait_until_settled(may_look_offline=may_fail)
+        trial.wait_until_settled()
         for index in indexes:
             trial.assert_nothing_is_lost(index)
         print("exit codes:", dict(sorted(trial.exit_codes.items())))

@@ -33,7 +33,6 @@ GROUPS = 50
 RECOVERY_TIMEOUT_S = 90.0
 POLL_INTERVAL_S = 0.05
 REPAIR_POLL_INTERVAL_S = 1.0
-MAX_REPORTS, REPORT_TIMEOUT_S = 3, 10.0
 UNAVAILABLE = 3
 """The exit code of a command that cannot use the broker."""
 
@@ -167,13 +166,8 @@ class Trial:
             assert confirmed <= idle, f"list omits the confirmed pushes {confirmed - idle}"
         self._is_status_ok(first)
 
-    def wait_until_settled(self, first: int = 0, *, may_look_offline: bool = False) -> None:
-        """Wait until the workers hold every confirmed push, and `status` says so.
-
-        With *may_look_offline*, `status` need only say so once the workers have had a reason to report.
-        """
-        if may_look_offline:
-            self._make_workers_report(first)
+    def wait_until_settled(self, first: int = 0) -> None:
+        """Wait until the workers hold every confirmed push, and `status` says so."""
         assert _poll(lambda: all(self._expected(n) <= self._held(n) for n in self._workers)), "a worker stays behind"
         assert _poll(lambda: self._is_status_ok(first)), self._new_host(first).run("status").output
 
@@ -191,13 +185,6 @@ class Trial:
         for node in self.cluster.nodes:
             reader = self._host(f"ci-{next(self._hosts)}", 0, node.url)
             assert _poll(lambda it=reader: "mark_149" in it.run("schema", SERVICE).stdout), "the schema is lost"
-
-    def _make_workers_report(self, first: int) -> None:
-        """Push to all workers until `status` passes. Each new status replaces a retained will."""
-        for _ in range(MAX_REPORTS):
-            if _poll(partial(self._is_status_ok, first), REPORT_TIMEOUT_S):
-                return
-            self._push(self._workstation(), SERVICE, self._new_mark())
 
     def wait_until_redundant(self) -> None:
         """Wait until `doctor` passes, as the page advises before the next node goes down."""

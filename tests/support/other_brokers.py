@@ -95,6 +95,11 @@ class Server:
         """Shut the broker down gracefully."""
         self._end(signal.SIGTERM)
 
+    def restart(self) -> None:
+        """Kill the broker, which may hang, and start it with its messages."""
+        self.kill()
+        self.start()
+
     def pause(self) -> None:
         """Let the broker hang: connections stay open, but nothing is answered."""
         self._signal(signal.SIGSTOP)
