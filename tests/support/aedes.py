@@ -101,7 +101,7 @@ class StockAedes(Server):
 
 
 class AedesNode(Server):
-    """One node. Nothing restarts it: a test does what systemd would."""
+    """One node. It has no supervisor: a test, or `resume`, does what systemd would."""
 
     def __init__(self, installation: Path, redis: Redis, certificate: Certificate) -> None:
         super().__init__()
@@ -130,6 +130,15 @@ class AedesNode(Server):
         # A refused MQTT connection would move this node to the end of the list, also in workers that are forked later.
         wait_until(lambda: self._has_exited() or self._count_sockets(LISTENING))
         assert not self._has_exited(), (self.directory / "log").read_text()
+
+    def resume(self) -> None:
+        """Continue after `pause()`, and return when the node accepts clients."""
+        super().resume()
+        wait_until(lambda: self._has_exited() or self._accepts_clients())
+        if self._has_exited():
+            # A node that was waiting for Redis takes its own hang for a timeout of Redis.
+            assert "lost the connection to Redis" in (self.directory / "log").read_text()
+            self.start()
 
     def wait_for_exit(self) -> None:
         """Return when the node has ended by itself."""
