@@ -16,7 +16,7 @@ from tests.support.watch_service import WatchService
 
 FAULTS = {
     "mosquitto": {"kill": "start", "pause": "resume", "stop": "start"},
-    # As the manual advises: a resumed node can lack retained messages, and still pass the freshness probe.
+    # The manual says to restart a hung node. If resumed, it can lack retained messages, and still pass the probe.
     "nats": {"kill": "start", "pause": "restart", "stop": "start"},
 }
 """For each setup, the method of a node that causes each fault, and the method that ends it."""
