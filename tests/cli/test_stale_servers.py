@@ -345,6 +345,17 @@ def test_doctor_finds_an_old_journal_on_a_server_that_passes_the_probe(
     assert f":{nodes[1].port} lacks the latest pushes to stt-worker." in problem
 
 
+@pytest.mark.parametrize("index", [0, 1])
+def test_doctor_finds_a_missing_journal_on_a_server_that_passes_the_probe(
+    ann: Person, ben: Person, nodes: list[Node], broker: Mosquitto, index: int
+) -> None:
+    before = broker.retained()
+    push(ann, "silence_s=3", "stt-worker@kitchen")
+    nodes[index].missed = broker.retained().keys() - before.keys()
+    (problem,) = diagnose(ben)
+    assert f":{nodes[index].port} lacks the latest pushes to stt-worker@kitchen." in problem
+
+
 def test_doctor_does_not_mistake_pushes_on_their_way_for_a_gap(
     ann: Person, ben: Person, nodes: list[Node], broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,6 +28,8 @@ class Node:
     """Part of a topic. Reading or writing it closes the connection, without a reason."""
     outdated: dict[str, bytes] = field(default_factory=dict)
     """Payloads that the node returns in place of the retained ones, as a bridged broker can after a partition."""
+    missed: set[str] = field(default_factory=set)
+    """Topics whose retained messages the node lacks, as a NATS node can when it resumes after a hang."""
     sent: list[tuple[int, bytes]] = field(default_factory=list)
     """The header and the body of each packet from a client."""
     _frozen: dict[str, bytes] | None = None
@@ -66,6 +68,8 @@ class Node:
                 if header == PUBLISH | RETAIN:
                     topic = _topic(body)
                     if not (self.shares_retained or topic in self._own_topics):
+                        continue
+                    if topic in self.missed:
                         continue
                     if topic in self.outdated:
                         body = body[: 2 + len(topic)] + properties + self.outdated[topic]
