@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from tars_settings.mask import MASK
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, is_secret_string
 
 
 def outline(value: Any, schemas: Sequence[Schema]) -> Any:
@@ -36,7 +36,7 @@ def _is_secret(option: Schema) -> bool:
     inner = option.items or option.additional_properties
     if isinstance(inner, Schema) and not (option.properties or option.prefix_items):
         return holds_only_secrets([inner])
-    return option.format == "password"
+    return is_secret_string(option)
 
 
 def _below(schemas: Sequence[Schema], step: str | int) -> list[Schema]:
