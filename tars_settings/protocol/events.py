@@ -84,6 +84,14 @@ class CatchUpRequested(Event, frozen=True):
     topics: tuple[str, ...] = ()
 
 
+class GossipPaused(Event, frozen=True):
+    """The process writes a batch. Until `GossipResumed`, repairs wait and rebroadcasts are skipped (W11). Can nest."""
+
+
+class GossipResumed(Event, frozen=True):
+    """The end of one `GossipPaused`."""
+
+
 class QuietRequired(Event, frozen=True):
     """The broker sends retained messages late, so the current catch-up must see none for *quiet_s* (R9)."""
 
