@@ -4,7 +4,9 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
-Display = Callable[[str], AbstractContextManager[object]]
+Description = str | Callable[[], str]
+"""A function describes a step whose progress can be counted. Another thread calls it."""
+Display = Callable[[Description], AbstractContextManager[object]]
 """Shows the description of a step for the duration of a block."""
 
 
@@ -26,7 +28,7 @@ def use_display(display: Display | None) -> Iterator[None]:
 
 
 @contextmanager
-def blocking_step(description: str) -> Iterator[None]:
+def blocking_step(description: Description) -> Iterator[None]:
     """Mark a block or a function as a step. Does nothing outside `use_display`."""
     with _current.display(description) if _current.display else nullcontext():
         yield

@@ -99,6 +99,14 @@ def test_a_command_fails_without_a_partial_result(fleet, queue, tmp_path, monkey
     assert not (tmp_path / "backup").exists()
 
 
+def test_a_revocation_goes_ahead_with_a_warning(fleet, queue, tmp_path):
+    variables = {"TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{queue.port}", "TARS_SETTINGS_ROOT_KEY": str(fleet.root)}
+    owner = Person("ann", tmp_path, fleet.environment() | variables)
+    assert "ops-1 may have pushed more values" in owner.type("keys", "revoke", "ops-1")
+    with fleet.operator("new-host") as operator:
+        assert operator.values("stt-worker") == {}
+
+
 @pytest.mark.parametrize("is_live", [False, True])
 def test_the_error_is_the_same_and_prompt_if_acknowledgements_are_dropped_too(fleet, queue, set_runtime, is_live):
     class Stalling(Connection):

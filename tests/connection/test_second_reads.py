@@ -154,6 +154,15 @@ def test_a_command_fails_if_the_head_of_its_read_was_dropped(site, command):
     assert live.current.silence_s != 2
 
 
+def test_a_revocation_goes_ahead_if_the_head_of_its_read_was_dropped(site):
+    site.workers.join("kitchen")
+    with LateBroker(keep_tail(GATEWAYS)).serving(site.url):
+        output = site.new_host().type("keys", "revoke", "ben")
+    assert "ben may have pushed more values" in output
+    assert all(job in output for job in JOBS)
+    assert site.fetch_rates() == dict.fromkeys(JOBS, 0)
+
+
 def test_a_queue_that_drops_only_some_journals_is_noticed_too(site):
     site.workers.join("kitchen")
     with LateBroker(keep_tail(GATEWAYS + 4)).serving(site.url):

@@ -45,6 +45,15 @@ class LargeFleet:
         }
         return Person(name, self._directory, variables)
 
+    def owner(self, name: str, port: int = 0) -> Person:
+        """Return the second operator, who has the root key. *port* is that of a proxy in front of the broker."""
+        variables = self.operator(name).fleet | {
+            "TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{port or self._broker.port}",
+            "TARS_SETTINGS_WRITER_KEY": str(self._fleet.writers[1]),
+            "TARS_SETTINGS_ROOT_KEY": str(self._fleet.root),
+        }
+        return Person(name, self._directory, variables)
+
     def add_service(self, service: str, *, workers: int, has_overrides: bool) -> None:
         """Publish a service with a pushed `interval_s`. With *has_overrides*, each worker has its own `site`."""
         schema = encode_schema(GatewaySettings).replace(b"SERVICE", service.encode())

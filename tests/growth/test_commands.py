@@ -56,6 +56,18 @@ def test_workers_with_an_override_each(command: str, new_fleet: NewFleet) -> Non
     assert_linear(prepare, 20)
 
 
+@pytest.mark.parametrize("command", ["keys remove ops-1", "keys revoke ops-1 --since 9999-01-01"])
+def test_scopes_of_a_departing_operator(command: str, new_fleet: NewFleet) -> None:
+    def prepare(workers: int) -> Callable[[], str]:
+        fleet = new_fleet()
+        fleet.add_service("gateway", workers=workers, has_overrides=True)
+        owner = fleet.owner("ann")
+        owner.type("status")
+        return partial(owner.type, *command.split())
+
+    assert_linear(prepare, 15)
+
+
 @pytest.mark.parametrize("command", WHOLE_FLEET)
 def test_services(command: str, new_fleet: NewFleet) -> None:
     def prepare(services: int) -> Callable[[], str]:

@@ -33,6 +33,7 @@ class BrokerFleet:
         self.directory = directory
         self.operators: list[Fleet] = []
         root, *self.writers = (Signer(os.urandom(32)) for _ in range(1 + writers))
+        self.root = root
         self.key = FleetKey.create(root.public_key, os.urandom(32))
         listed = tuple(Writer(f"ops-{n}", writer.public_key, ("*",)) for n, writer in enumerate(self.writers, 1))
         document = TrustDocument(1, root.public_key, listed, int(time.time()) - age_s)

@@ -161,7 +161,7 @@ def _suggest_doctor(advice: list[Advice]) -> list[Advice]:
 def _forget(fleet: Fleet, service: str) -> Forgotten:
     """Remove the workers that are gone, and describe the outcome as the broker shows it afterwards."""
     verdicts = fleet.find_gone_workers(service)
-    fleet.forget(worker for worker, verdict in verdicts.items() if verdict.is_removed)
+    unconfirmed = fleet._forget(worker for worker, verdict in verdicts.items() if verdict.is_removed)
     listed = {worker.name: worker for worker in fleet.snapshot().workers(service)}
     names = defaultdict[Verdict, list[str]](list)
     removed, failed = [], []
@@ -178,8 +178,10 @@ def _forget(fleet: Fleet, service: str) -> Forgotten:
     lines = [text.format(names=list_names(names[it], MAX_NAMES)) for it, text in VERDICTS.items() if names[it]]
     if not removed:
         lines.append("No worker was removed.")
-    problem = f"the broker still has the status of {list_names(failed, MAX_NAMES)}: check that you may write to it"
-    return Forgotten(removed, lines, [problem] if failed else [])
+    if not (failed or unconfirmed):
+        return Forgotten(removed, lines, [])
+    left = f"the status of {list_names(failed, MAX_NAMES)}" if failed else list_names(unconfirmed, MAX_NAMES)
+    return Forgotten(removed, lines, [f"the broker still has {left}: check that you may write to it"])
 
 
 def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:

@@ -23,6 +23,7 @@ from tars_settings.cli.usage import UsageError
 from tars_settings.durations import format_duration
 from tars_settings.errors import StorageError
 from tars_settings.limits import LATEST_UNIX_S
+from tars_settings.progress import Description
 from tars_settings.text import plural, printable
 
 EXIT_DIFFERENT = 4
@@ -182,7 +183,7 @@ def _write_status_line(text: str) -> None:
 
 
 @contextmanager
-def show_if_slow(description: str) -> Iterator[None]:
+def show_if_slow(description: Description) -> Iterator[None]:
     """Show a status line with the elapsed time, once the block has run for a second. The line is cleared on exit."""
     is_done, start_s = threading.Event(), time.monotonic()
 
@@ -190,7 +191,8 @@ def show_if_slow(description: str) -> Iterator[None]:
         if not is_done.wait(PROGRESS_INTERVAL_S):
             with suppress(OSError), progress() as show_progress:  # The terminal may be gone.
                 while True:
-                    show_progress(f"{description} ({format_duration(time.monotonic() - start_s)})")
+                    text = description if isinstance(description, str) else description()
+                    show_progress(f"{text} ({format_duration(time.monotonic() - start_s)})")
                     if is_done.wait(PROGRESS_INTERVAL_S):
                         break
 

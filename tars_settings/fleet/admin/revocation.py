@@ -21,6 +21,8 @@ from tars_settings.protocol.trust import Writer
 class Revocation(NamedTuple):
     """The effect of revoking a writer."""
 
+    kept: Mapping[str, Sequence[Delta]]
+    """The writer's deltas that are taken over, for every scope."""
     lost: list[Assignment]
     """See `find_lost`."""
     stages: list[list[Assignment]]
@@ -43,8 +45,8 @@ def plan_revocation(
     kept: Mapping[str, Sequence[Delta]],
     may_cancel: Callable[[Sequence[Assignment]], bool],
 ) -> Revocation:
-    """Return the effect of revoking a writer. *kept* has the writer's deltas that are taken over, for every scope."""
-    plan = Revocation(lost=[], stages=[], remaining={})
+    """Return the effect of revoking a writer."""
+    plan = Revocation(kept=kept, lost=[], stages=[], remaining={})
     for scope in sorted(kept):
         before = snapshot.pushes.assignments([scope])
         others = [a for a in before if a.writer_id != writer.id]

@@ -56,10 +56,10 @@ class Publisher:
         self.recent: dict[tuple[str, int], PendingPush] = {}
         """This session's latest pushes by scope and revision. Another host can have used the same revision."""
 
-    def start(self) -> None:
-        """After the first catch-up, wait for late messages, and immediately republish whatever the broker has lost.
+    def start(self) -> list[str]:
+        """After the first catch-up, wait for late messages, and return the topics that the broker has lost.
 
-        A command would exit before its turn to repair (P1). Raises BrokerError or ConfigurationError.
+        Raises BrokerError or ConfigurationError.
         """
         self.check_fleet_key()
         if not self.is_stored() or self._observer.may_miss_messages():
@@ -67,11 +67,11 @@ class Publisher:
         self._started_s = time.monotonic()
         store, peer = self._observer.store, self._client.peer
         lost = [topic for topic in store.journal_topics() if not peer.is_stored(topic)]
-        for topic in lost:
-            self._client.publish(topic, store.payload(topic))
+        repaired = peer.repaired_topics.union(lost)
         with suppress(OSError):
-            lost += self._repaired_path.read_bytes().decode(errors="replace").splitlines()
-        self._save_repaired_topics(peer.repaired_topics.union(lost))
+            repaired.update(self._repaired_path.read_bytes().decode(errors="replace").splitlines())
+        self._save_repaired_topics(repaired)
+        return lost
 
     def _save_repaired_topics(self, topics: set[str]) -> None:
         if topics != self._repaired_topics:
