@@ -15,6 +15,7 @@ COMMITS = {
     "0.8.0": "2f6e440",
     "0.9.0": "6102a02",
     "0.10.0": "3900926",
+    "0.11.0": "ad3f0bf",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
