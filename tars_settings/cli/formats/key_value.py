@@ -10,7 +10,7 @@ from tars_settings.cli.terminal.output import is_interactive, prompt_hidden, war
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
-from tars_settings.protocol.names import is_at_or_above
+from tars_settings.protocol.names import KeySet, is_at_or_above
 from tars_settings.schema.choices import match_choices
 from tars_settings.storage.text_file import read_text_file
 from tars_settings.text import to_text
@@ -57,10 +57,13 @@ def parse_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[s
     values: dict[str, Any] = {}
     changes = list(changes)
     keys = snapshot.find_keys(scope, [name for name, _, _ in changes])
+    seen = KeySet()
     for name, operator, operand in changes:
         key = keys[name]
-        if earlier := next((other for other in (*texts, *values) if is_at_or_above(key, other)), None):
+        if seen.has_below(key):
+            earlier = next(other for other in (*texts, *values) if is_at_or_above(key, other))
             raise UsageError(f"{earlier} is set twice: pass only one value")
+        seen.add(key)
         match operator:
             case "=":
                 texts[key] = operand

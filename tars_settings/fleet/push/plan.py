@@ -20,6 +20,7 @@ from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import RolloutStep, marked_rollback
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.journal_writer import check_delta_size
 
 
 class Validation(Enum):
@@ -73,6 +74,7 @@ def plan_push(
     snapshot = observer.snapshot()
     writer = observer.store.trust.writers.get(signer.key_id) if signer else None
     plan = draft_push(snapshot, scope, changes, writer, by=by, step=step)
+    check_delta_size(scope, plan.delta)  # First, because validating and previewing such a push is slow.
     if validation is Validation.SKIP:
         return plan
     try:

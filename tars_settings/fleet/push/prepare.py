@@ -21,13 +21,14 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.limits import MAX_REASON_LENGTH
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
-from tars_settings.protocol.legacy.entry_encoding import ENTRY, is_entry, to_journal_key
+from tars_settings.protocol.legacy.entry_encoding import ENTRY, is_entry
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, put
-from tars_settings.protocol.names import KeySet, is_at_or_above, is_key, join_names, names_in
+from tars_settings.protocol.names import KeySet, is_at_or_above, join_names, names_in
 from tars_settings.protocol.reasons import Rollback, RolloutStep, encode_field, marked_rollback
 from tars_settings.protocol.signed_secrets import SignedSecrets
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.journal_writer import describe_long_key
 from tars_settings.schema.encoding import encode_value
 
 
@@ -140,7 +141,7 @@ def why_entries_unsupported(scope: str, keys: Iterable[str], workers: Iterable[W
     if not entries:
         return ""
     reasons = [f"{worker.name} runs an older version" for worker in workers if not worker.status.entries]
-    reasons += [f"{key} is too long" for key in entries if not is_key(to_journal_key(key))]
+    reasons += filter(None, map(describe_long_key, entries))
     if writer and not writer.may_set(scope, ENTRY):  # Older versions would ignore the whole push.
         reasons.append("your writer key may only change some settings")
     return reasons[0] if reasons else ""

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Raw
 
 from tars_settings.errors import PushError
-from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES
+from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES, MAX_KEY_LENGTH
 from tars_settings.protocol.crypto import Signer, sealed_size
 from tars_settings.protocol.journal import (
     KNOWS_ENTRIES,
@@ -36,6 +36,14 @@ REVISION_KEY = "_"
 
 Its epochs count from 1: version 0.1.0 would treat a high epoch as the last push, and could not roll it back.
 """
+
+_COMPRESSION_MARGIN_BYTES = 2_000
+"""A delta can compress slightly better inside a journal than alone, so only signing decides close to the limit."""
+
+_MANY_KEYS = 100
+"""With more small entries in one field, their number explains a full journal better than the largest three."""
+
+_MAX_QUOTED_LENGTH = 40
 
 
 def sign_journal(
@@ -71,9 +79,23 @@ def sign_journal(
         if sealed_size(line.text) <= max_bytes and len(line.text) <= MAX_CONTENT_BYTES:
             return line
         smallest = kept
-    raise PushError(
+    raise _too_large_error(scope, smallest, max_bytes)
+
+
+def check_delta_size(scope: str, delta: Delta) -> None:
+    """Raise PushError if a delta is too large even for an empty journal. `sign_journal` can still refuse others."""
+    try:
+        text = encode_delta(delta)
+    except (TypeError, ValueError):
+        return  # Validation or signing reports what cannot be encoded.
+    if len(text) > MAX_CONTENT_BYTES or sealed_size(text) > MAX_JOURNAL_BYTES + _COMPRESSION_MARGIN_BYTES:
+        raise _too_large_error(scope, [StoredDelta(text, delta)], MAX_JOURNAL_BYTES)
+
+
+def _too_large_error(scope: str, entries: Iterable[StoredDelta], max_bytes: int) -> PushError:
+    return PushError(
         f"the values that you set in {scope} are too large for one MQTT message of {max_bytes} bytes; "
-        f"{_describe_largest(smallest)}"
+        f"{_describe_largest(entries)}"
     )
 
 
@@ -123,12 +145,24 @@ def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable
             separator=". ",
         )
     for key in keys:
+        if problem := describe_long_key(key):
+            raise PushError(problem)
         if not is_key(to_journal_key(key)):
             raise PushError(f"{key!r} is not a valid key: expected a setting name such as audio.gain")
         if not writer.may_set(scope, key):
             grants = ", ".join(writer.grants) or "nothing"
             raise PushError(f"{writer.name} may not set {key} in {scope}. This operator may set: {grants}")
     return writer
+
+
+def describe_long_key(key: str) -> str:
+    """Return how a key exceeds the maximum length, or an empty string if it does not."""
+    length = len(to_journal_key(key))
+    if length <= MAX_KEY_LENGTH:
+        return ""
+    quoted = key if len(key) <= _MAX_QUOTED_LENGTH else key[:_MAX_QUOTED_LENGTH] + "..."
+    unit = "characters" if length == len(key) else "characters when encoded"
+    return f"the key {quoted!r} has {length} {unit} (the limit is {MAX_KEY_LENGTH})"
 
 
 def _ungranted_assignments(writer: Writer, scope: str, deltas: Deltas) -> set[EpochAndKey]:
@@ -193,5 +227,9 @@ def _describe_largest(entries: Iterable[StoredDelta]) -> str:
     if removed.total() > sum(sizes.values()):
         field = max(removed, key=removed.__getitem__)
         return f"removed entries of {field} take the most space. To free it, push or unset {field} as a whole."
+    if sum(map(len, sizes)) > sum(sizes.values()):
+        field, count = Counter(map(top_level_field, sizes)).most_common(1)[0]
+        if count > _MANY_KEYS:
+            return f"{field} has {count} separate entries. Set fewer, or keep large tables in files."
     largest = ", ".join(sorted(sizes, key=lambda key: -sizes[key])[:3])
     return f"the largest are {largest}. Unset what you do not need, or keep large values in files."

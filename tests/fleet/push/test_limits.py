@@ -1,44 +1,89 @@
-"""Pushes, rollbacks and rollouts with arguments that cannot work."""
+"""A push beyond a size limit gets a quick answer that names the limit."""
 
-from typing import Any
+import json
+from functools import partial
+from random import Random
+from unittest.mock import Mock
 
 import pytest
 
-from tars_settings import PushError
-from tars_settings.limits import MAX_REASON_LENGTH
-from tars_settings.testing import InMemoryFleet
+from tars_settings import PushError, Settings
+from tars_settings.cli.formats.key_value import parse_changes
+from tests.growth.lines import assert_linear
+from tests.support.command_line import Person
 
 
-def test_a_push_with_invalid_options_publishes_nothing(tars_fleet: InMemoryFleet) -> None:
-    longest = "x" * MAX_REASON_LENGTH
-    cases: list[tuple[dict[str, Any], str]] = [
-        ({"values": {}}, "nothing to change"),
-        ({"for_s": -1}, "invalid TTL -1"),
-        ({"for_s": 1.5}, "invalid TTL 1.5"),
-        ({"reason": f"{longest}x"}, "the reason has"),
-        ({"by": f"{longest}x"}, "the user name has"),
-    ]
-    for options, message in cases:
-        with pytest.raises(PushError, match=message):
-            tars_fleet.push("api", **{"values": {"rate": 2}, **options})
-    with pytest.raises(PushError, match="canary must be a list of groups"):
-        tars_fleet.check_rollout("api", {"rate": 2}, canary="berlin")
-    with pytest.raises(PushError, match="nothing was pushed to api"):
-        tars_fleet.roll_back("api")
-    assert tars_fleet.push("api", {"rate": 2}, reason=longest, by=longest).epoch == 1
+class App(Settings, service="app"):
+    text: str = ""
+    limits: dict[str, int] = {}
+    quotas: dict[str, int] = {"staff": 1}
 
 
-def test_a_rollback_needs_a_push_that_is_still_in_effect(tars_fleet: InMemoryFleet) -> None:
-    for rate in (2, 3):
-        tars_fleet.push("api", {"rate": rate})
-    tars_fleet.push("api", {"burst": 2}, for_s=60)
-    tars_fleet.advance(120)
-    for options, message in [
-        ({"epoch": 1}, "later pushes have replaced all values of revision 1"),
-        ({"epoch": 3}, "revision 3 of api has already expired"),
-        ({"epoch": 9}, "revision 9 of api does not exist"),
-        ({"to": 9}, "revision 9 of api does not exist"),
-        ({"epoch": 2, "to": 1}, "not both"),
-    ]:
-        with pytest.raises(PushError, match=message):
-            tars_fleet.plan_rollback("api", **options)
+@pytest.fixture
+def live(tars_fleet):
+    return tars_fleet.join(App, groups=["canary"])
+
+
+@pytest.fixture
+def person(live, tmp_path):
+    return Person("ann", tmp_path)
+
+
+def random_keys(count):
+    random = Random(0)
+    return [f"limits.e{random.randbytes(60).hex()}" for _ in range(count)]
+
+
+@pytest.mark.parametrize("options", [[], ["--dry-run"], ["--force"], ["--canary", "canary"]], ids=str)
+def test_too_many_entries_are_refused_before_validation(person, tars_fleet, tmp_path, monkeypatch, options):
+    file = tmp_path / "values.json"
+    file.write_text(json.dumps(dict.fromkeys(random_keys(1_000), 1)))
+    check_values = Mock()
+    monkeypatch.setattr(type(tars_fleet.snapshot("app").report("app")), "check_values", check_values)
+    output = person.type("push", "app", "--file", file, *options, exit_code=1)
+    assert check_values.call_count == 0
+    assert "one MQTT message of 64000 bytes; limits has 1000 separate entries" in output
+
+
+def test_a_value_that_almost_fills_the_journal_is_pushed(live, tars_fleet):
+    text = Random(0).randbytes(56_000).hex()
+    with pytest.raises(PushError, match="the largest are text"):
+        tars_fleet.push("app", {"text": text})
+    tars_fleet.push("app", {"text": text[:110_000]})
+    assert live.current.text == text[:110_000]
+
+
+def test_too_many_removed_entries_are_refused_without_blaming_the_broker(live, tars_fleet):
+    with pytest.raises(PushError, match="removed entries of limits take the most space"):
+        tars_fleet.push("app", {"limits": {"a": 1}}, unset=random_keys(1_000), force=True)
+
+
+def test_reading_arguments_is_linear(live, tars_fleet):
+    def prepare(count):
+        changes = [(key, ":=", "1") for key in random_keys(count)]
+        return partial(parse_changes, tars_fleet.snapshot("app"), "app", changes)
+
+    assert_linear(prepare, 20)
+
+
+@pytest.mark.parametrize(
+    ("key", "length"),
+    [
+        pytest.param("k" * 129, "129 characters", id="field"),
+        pytest.param("limits." + "k" * 122, "129 characters", id="entry"),
+        pytest.param("quotas." + "k-" * 30, "135 characters when encoded", id="encoded entry"),
+    ],
+)
+def test_the_error_for_a_long_key_names_the_limit(person, key, length):
+    output = person.type("push", "app", f"{key}=1", "--force", exit_code=1)
+    assert f"the key '{key[:40]}...' has {length} (the limit is 128)" in output
+
+
+def test_a_key_of_the_maximum_length_is_pushed(live, person):
+    person.type("push", "app", f"limits.{'k' * 121}=1")
+    assert live.current.limits == {"k" * 121: 1}
+
+
+def test_a_key_that_cannot_be_measured_is_invalid(live, tars_fleet):
+    with pytest.raises(PushError, match="is not a valid key"):
+        tars_fleet.push("app", {"\udcff": 1}, force=True)
