@@ -1,13 +1,16 @@
 """Commands do at most about ten times the work in a fleet with ten times the workers, overrides or services."""
 
+import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from tars_settings.schema import model
 from tests.growth.fleets import BROKER_OPTIONS, LargeFleet
 from tests.growth.lines import assert_linear
 from tests.support.brokers import Mosquitto
@@ -75,5 +78,25 @@ def test_services(command: str, new_fleet: NewFleet) -> None:
         for number in range(services):
             fleet.add_service(f"door-{number}", workers=1, has_overrides=True)
         return prepare_command(fleet, command)
+
+    assert_linear(prepare, 10)
+
+
+def test_a_fleet_wide_command_parses_each_schema_at_most_once(new_fleet: NewFleet) -> None:
+    fleet = new_fleet()
+    for number in range(70):
+        fleet.add_service(f"window-{number}", workers=1, has_overrides=False)
+    with patch.object(model, "parse_json", wraps=model.parse_json) as parse:
+        fleet.operator("ann").type("push", "_all", "retries=5", "--dry-run")
+    assert parse.call_count <= 70
+
+
+def test_a_dry_run_of_apply_is_linear_in_the_scopes(new_fleet: NewFleet, tmp_path: Path) -> None:
+    def prepare(workers: int) -> Callable[[], str]:
+        fleet = new_fleet()
+        fleet.add_service("gateway", workers=workers, has_overrides=True)
+        file = tmp_path / "fleet.json"
+        file.write_text(json.dumps({f"gateway@g{number:05}": {"site": "new"} for number in range(workers)}))
+        return partial(prepare_command(fleet, "apply --dry-run"), file, exit_code=4)
 
     assert_linear(prepare, 10)

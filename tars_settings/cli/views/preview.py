@@ -1,41 +1,54 @@
 """The preview of a push, as text and for `--json`: what changes, and which workers get the change."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 from msgspec import to_builtins
 from msgspec.structs import replace
 
+from tars_settings.cli.command import is_json
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
 from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.display import Difference, format_key
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.preview import describe_caveats, diff_plan, preview_plan, summarize_impact, with_plans
 from tars_settings.fleet.push import PlannedPush, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot, format_value, masked_settings
 from tars_settings.protocol.names import overlap
 
 
-def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPush] = ()) -> Result:
-    """Return the diff of a push and the workers that it affects. *together_with* is as in `preview_plan`."""
-    scope, snapshot = plan.scope, fleet.snapshot(plan.scope, *(other.scope for other in together_with))
-    effects, formatter = preview_plan(snapshot, plan, together_with), partial(format_value, snapshot, scope)
+def preview(fleet: Fleet, plan: PlannedPush) -> Result:
+    """Return the diff of a push and the workers that it affects."""
+    return preview_together(fleet, [plan])[0]
+
+
+def preview_together(fleet: Fleet, plans: Sequence[PlannedPush]) -> list[Result]:
+    """Return the preview of each plan of one operation, as if all were published. Their scopes are distinct."""
+    snapshot = fleet.snapshot(*(plan.scope for plan in plans))
+    after = with_plans(snapshot, plans)
+    return [_preview(fleet, plan, snapshot, after) for plan in plans]
+
+
+def _preview(fleet: Fleet, plan: PlannedPush, snapshot: FleetSnapshot, after: FleetSnapshot) -> Result:
+    scope = plan.scope
+    effects, formatter = preview_plan(snapshot, plan, after), partial(format_value, snapshot, scope)
     summary = summarize_impact(effects.impact, is_invalid=bool(plan.objections))
     lines = [Line(Span(scope, "strong"), "  ", Span(summary, "dim"))]
     lines += diff_lines(effects.differences, formatter)
     lines += [Line(Span(f"  = {format_key(snapshot, scope, key)}: unchanged", "dim")) for key in effects.unchanged]
     lines += impact_lines(describe_caveats(snapshot, effects))
-    data = {"scope": scope, "changes": _whole_values(fleet, snapshot, plan), **to_builtins(effects)}
+    changes = _whole_values(fleet, snapshot, after, plan) if is_json() else []  # They can need a query.
+    data = {"scope": scope, "changes": changes, **to_builtins(effects)}
     conflicts = describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan))
     return Result(data, lines, [*plan.objections, *conflicts])
 
 
 def format_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Line]:
     """Return the scope of a plan with its diff, and without its impact."""
-    return _format_diff(snapshot, plan.scope, preview_plan(snapshot, plan).differences)
+    return _format_diff(snapshot, plan.scope, diff_plan(snapshot, plan))
 
 
 def _format_diff(snapshot: FleetSnapshot, scope: str, differences: Sequence[Difference]) -> list[Line]:
@@ -46,17 +59,19 @@ def _format_diff(snapshot: FleetSnapshot, scope: str, differences: Sequence[Diff
 
 def with_differences(result: Result, before: FleetSnapshot, plan: PlannedPush) -> Result:
     """Return the report of a push, preceded by what the push has changed since the snapshot *before*."""
-    differences = preview_plan(before, plan).differences
+    differences = diff_plan(before, plan)
     data = result.data | {"differences": to_builtins(differences)} if isinstance(result.data, dict) else result.data
     return replace(result, data=data, text=[*_format_diff(before, plan.scope, differences), *result.text])
 
 
-def _whole_values(fleet: Fleet, snapshot: FleetSnapshot, plan: PlannedPush) -> list[dict[str, Any]]:
+def _whole_values(
+    fleet: Fleet, snapshot: FleetSnapshot, after: FleetSnapshot, plan: PlannedPush
+) -> list[dict[str, Any]]:
     """Return the current and new value of each key, with secrets masked."""
     scope, changes = plan.scope, with_current_names(snapshot, plan)
     settings = masked_settings(snapshot, scope, *changes.keys, in_use=fleet.ask_worker(scope, changes.keys))
     current = {setting.info.key: setting.value for setting in settings}
-    new = with_plan(snapshot, plan).mask(scope, changes.values)
+    new = after.mask(scope, changes.values)
     described = []
     for key in changes.keys:
         if key in current:

@@ -14,7 +14,7 @@ from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.plan import PlannedPush, draft_push
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
+from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
@@ -34,36 +34,38 @@ def preview_push(snapshot: FleetSnapshot, scope: str, changes: Changes) -> Previ
     return preview_plan(snapshot, draft_push(snapshot, scope, changes, None))
 
 
-def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, together_with: Iterable[PlannedPush] = ()) -> Preview:
+def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, after: FleetSnapshot | None = None) -> Preview:
     """Return the preview of a plan, without sending a message.
 
-    *together_with* are the plans of the same operation, which may include this one.
+    If the operation has further plans, *after* is the result of `with_plans` for all of them.
     """
-    scope = plan.scope
-    own = _list_assignments(snapshot, plan)
-    planned = list(own)
-    for other in together_with:
-        is_related = ALL in (scope, other.scope) or service_of(other.scope) == service_of(scope)
-        if is_related and other.scope != scope:
-            planned += _list_assignments(snapshot, other)
-    after = FleetSnapshot(snapshot.pushes.with_planned(planned), snapshot.reports)
-    keys = dict.fromkeys(map(snapshot.application_of(scope).own_name, plan.changes.keys))
-    roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
-    outcome = Outcome(snapshot, after, scope, roots)
-    impact = find_impact(outcome, own)
+    outcome = _find_outcome(snapshot, after or with_plans(snapshot, [plan]), plan)
+    impact = find_impact(outcome, _list_assignments(snapshot, plan))
     if plan.objections:  # No worker is known to accept the values.
         impact = replace(impact, online=0, offline=0)
-    return Preview(
-        scope,
-        with_typed_labels(snapshot, scope, chain.from_iterable(outcome.differences.values())),
-        tuple(key for key in roots if not outcome.differences[key]),
-        impact,
-    )
+    unchanged = tuple(key for key, differences in outcome.differences.items() if not differences)
+    return Preview(plan.scope, _list_differences(outcome), unchanged, impact)
 
 
-def with_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> FleetSnapshot:
-    """Return the snapshot as if a plan were published. Mask the plan's values with it, because it has their secrets."""
-    return FleetSnapshot(snapshot.pushes.with_planned(_list_assignments(snapshot, plan)), snapshot.reports)
+def diff_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> tuple[Difference, ...]:
+    """Return the `Preview.differences` of a plan, without predicting anything for each worker."""
+    return _list_differences(_find_outcome(snapshot, with_plans(snapshot, [plan]), plan))
+
+
+def _find_outcome(before: FleetSnapshot, after: FleetSnapshot, plan: PlannedPush) -> Outcome:
+    keys = dict.fromkeys(map(before.application_of(plan.scope).own_name, plan.changes.keys))
+    roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
+    return Outcome(before, after, plan.scope, roots)
+
+
+def _list_differences(outcome: Outcome) -> tuple[Difference, ...]:
+    return with_typed_labels(outcome.before, outcome.scope, chain.from_iterable(outcome.differences.values()))
+
+
+def with_plans(snapshot: FleetSnapshot, plans: Iterable[PlannedPush]) -> FleetSnapshot:
+    """Return the snapshot as if plans were published. Mask their values with it, because it has their secrets."""
+    planned = chain.from_iterable(_list_assignments(snapshot, plan) for plan in plans)
+    return FleetSnapshot(snapshot.pushes.with_planned(planned), snapshot.reports)
 
 
 def _list_assignments(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Assignment]:

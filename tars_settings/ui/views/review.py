@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.display import WorkerNames, format_key
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plans
 from tars_settings.fleet.push import Changes, PlannedPush, Validation, describe_unknown_fields, parse_edits
 from tars_settings.fleet.rollout import Exemptions, parse_groups
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker, masked_settings
@@ -136,7 +136,7 @@ def describe_rollback(fleet: Fleet, scope: str, epoch: int) -> RollbackPlan:
     changes = snapshot.plan_rollback(scope, epoch)
     schema = snapshot.schema(service_of(scope))
     plan = fleet.make_plan(scope, changes, Validation.WARN)
-    masked = with_plan(snapshot, plan).mask(scope, changes.values)
+    masked = with_plans(snapshot, [plan]).mask(scope, changes.values)
     texts = {key: write_text(schema, key, value) for key, value in masked.items()}
     preview = describe_preview(snapshot, plan)
     misspellings = describe_misspellings(snapshot, scope, plan.delta.values, plan.delta.secret)

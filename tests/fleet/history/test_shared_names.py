@@ -102,3 +102,24 @@ def test_a_secret_field_of_a_shared_model_is_masked_under_each_own_name(tars_fle
     values = {setting.info.key: setting.value for setting in tars_fleet.settings("api")}
     assert values["REDIS_LOGIN.phrase"] == "sesame"
     assert tars_fleet.mask("api", values)["REDIS_LOGIN.phrase"] == MASK
+
+
+@pytest.mark.parametrize("key", ["QUEUE_DSN", "dsn"])
+def test_apply_accepts_a_name_that_is_shared_with_the_secret_of_another_class(
+    tars_fleet: InMemoryFleet, tmp_path: Path, key: str
+) -> None:
+    class Queue(Settings, service="api", env_prefix="QUEUE_"):
+        dsn: str = ""
+
+    class Vault(Settings, service="api", env_prefix="VAULT_"):
+        dsn: SecretStr = SecretStr("")
+
+    queue = tars_fleet.join(Queue)
+    tars_fleet.join(Vault)
+    ann, file = Person("ann", tmp_path), tmp_path / "fleet.json"
+    file.write_text(json.dumps({"api": {key: "local"}}))
+    ann.type("apply", file)
+    assert queue.current.dsn == "local"
+
+    file.write_text(json.dumps({"api": {"VAULT_DSN": "other"}}))
+    assert "is a secret" in ann.run("apply", file).output
