@@ -1,4 +1,4 @@
-"""Showing a change to a dict is linear in the dict's entries."""
+"""Making or showing a change to a dict is linear in the dict's entries."""
 
 import asyncio
 import json
@@ -6,9 +6,13 @@ from contextlib import ExitStack, closing
 from functools import partial
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 
 from tars_settings import Settings
+from tars_settings.cli.formats.key_value import parse_changes
+from tars_settings.fleet.push.result_overrides import find_ended
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.merge import Assignment, without_removed
 from tars_settings.testing import InMemoryFleet
 from tests.growth.lines import assert_linear
 from tests.model.answers.surfaces import Surfaces
@@ -24,12 +28,12 @@ class Tenant(BaseModel):
     rate: int = 1
 
 
-def define(defaults):
+def define(defaults, *, restart=False):
     class Billing(BaseModel):
         tenants: dict[str, Tenant] = defaults
 
     class App(Settings, service="app"):
-        tenants: dict[str, Tenant] = defaults
+        tenants: dict[str, Tenant] = Field(default=defaults, json_schema_extra={"restart": restart})
         billing: Billing = Billing()
 
     return App
@@ -40,19 +44,52 @@ def tenants(count, rate):
     return {f"t{number}": {"rate": 1 if number % 2 else rate} for number in range(count)}
 
 
-def history(surfaces, key, value):
+def entries(key, count, rate):
+    """Return the same as `tenants`, with a key for each entry."""
+    return {f"{key}.{name}": entry for name, entry in tenants(count, rate).items()}
+
+
+def as_arguments(values):
+    return [f"{key}:={json.dumps(value)}" for key, value in values.items()]
+
+
+def history(surfaces, values):
     assert "t0" in surfaces.run_for_text("history", "app").stdout
 
 
-def dry_run(surfaces, key, value):
-    assert "t0" in surfaces.run_for_text("push", "app", f"{key}:={json.dumps(value)}", "--dry-run").stdout
+def dry_run(surfaces, values):
+    assert "t0" in surfaces.run_for_text("push", "app", *as_arguments(values), "--dry-run").stdout
 
 
-def web_preview(surfaces, key, value):
-    assert surfaces.post("preview", scope="app", values={key: value}).data["diff"]
+def unset_dry_run(surfaces, values):
+    assert "t0" in surfaces.run_for_text("unset", "app", "--all", "--dry-run").stdout
 
 
-def recent_changes(surfaces, key, value):
+def rollback_dry_run(surfaces, values):
+    assert "t0" in surfaces.run_for_text("rollback", "app", "--dry-run").stdout
+
+
+def push(surfaces, values):
+    assert surfaces.run_for_text("push", "app", *as_arguments(values)).exit_code == 0
+
+
+def rollback(surfaces, values):
+    assert surfaces.run_for_text("rollback", "app").exit_code == 0
+
+
+def list_all(surfaces, values):
+    assert "tenants" in surfaces.run_for_text("list", "_all").stdout
+
+
+def web_preview(surfaces, values):
+    assert surfaces.post("preview", scope="app", values=values).data["diff"]
+
+
+def web_page_of_all(surfaces, values):
+    assert "t0" in str(surfaces.get("state", scope="_all"))
+
+
+def recent_changes(surfaces, values):
     assert "t0" in str(surfaces.get("state", scope="_overview"))
 
 
@@ -60,16 +97,66 @@ def recent_changes(surfaces, key, value):
 @pytest.mark.parametrize("key", ["tenants", "billing.tenants"])
 @pytest.mark.parametrize("is_whole", [True, False], ids=["whole", "entries"])
 def test_a_diff_is_linear_in_the_entries(show, key, is_whole, tmp_path):
+    def values(count, rate):
+        return {key: tenants(count, rate)} if is_whole else entries(key, count, rate)
+
     def prepare(count):
         stack.close()
         fleet = stack.enter_context(InMemoryFleet())
         fleet.join(define({f"t{number}": Tenant() for number in range(count // 2)}))
         for rate in (2, 3):
-            value = tenants(count, rate)
-            entries = {f"{key}.{name}": entry for name, entry in value.items()}
-            fleet.push("app", {key: value} if is_whole else entries)
+            fleet.push("app", values(count, rate))
         surfaces = stack.enter_context(closing(Surfaces(fleet, tmp_path)))
-        return partial(show, surfaces, key, tenants(count, 4))
+        return partial(show, surfaces, values(count, 4))
 
     with ExitStack() as stack:
         assert_linear(prepare, 20)
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [dry_run, unset_dry_run, rollback_dry_run, push, rollback, list_all, web_page_of_all],
+)
+def test_operations_are_linear_in_entries_that_a_group_overrides_and_that_need_a_restart(operation, tmp_path):
+    def prepare(count):
+        stack.close()
+        fleet = stack.enter_context(InMemoryFleet())
+        fleet.join(define({}, restart=True), instance="plain")
+        fleet.join(define({}), instance="overridden", groups=["berlin"])
+        for scope in ("app@berlin", "app@empty"):
+            fleet.push(scope, {f"tenants.t{number}.rate": 9 for number in range(count)}, force=True)
+        for rate in (2, 3):
+            fleet.push("app", entries("tenants", count, rate))
+        surfaces = stack.enter_context(closing(Surfaces(fleet, tmp_path)))
+        return partial(operation, surfaces, entries("tenants", count, 4))
+
+    with ExitStack() as stack:
+        assert_linear(prepare, 6)
+
+
+def test_parsing_arguments_is_linear_in_the_entries(tars_fleet):
+    def prepare(count):
+        changes = [(f"tenants.t{number}", ":=", "{}") for number in range(count)]
+        return partial(parse_changes, tars_fleet.snapshot(), "app", changes)
+
+    assert_linear(prepare, 20)
+
+
+def assign(values, **fields):
+    return [Assignment("app", key, value, 1, "id", "ops", 1, **fields) for key, value in values.items()]
+
+
+def test_omitting_removed_entries_is_linear():
+    def prepare(count):
+        unsets = assign(dict.fromkeys(f"tenants.gone{number}" for number in range(count)), is_unset=True)
+        return partial(without_removed, [*assign(entries("tenants", count, 2)), *unsets])
+
+    assert_linear(prepare, 10)
+
+
+def test_finding_the_temporary_entries_that_a_push_ends_is_linear():
+    def prepare(count):
+        values = entries("tenants", count, 2)
+        return partial(find_ended, Delta(2, 2, values=values), values, assign(values, for_s=60))
+
+    assert_linear(prepare, 10)

@@ -1,4 +1,4 @@
-"""What runs again and again for months: queries, reports of a problem, and `watch`."""
+"""What runs again and again: queries, pushes, reports of a problem, and `watch`."""
 
 from unittest.mock import patch
 
@@ -8,6 +8,7 @@ from pydantic import SecretStr, create_model
 from tars_settings import Settings
 from tars_settings.cli.commands.watch import _describe_pushes
 from tars_settings.fleet.display import NewPushes
+from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.settings import explain
 from tests.growth.lines import count_lines
 
@@ -53,3 +54,12 @@ def test_watch_shows_every_push_of_a_burst_and_does_not_slow_down(tars_fleet):
             costs.append(count_lines(show))
     assert shown == [(rate, rate + 1) for rate in range(200)]
     assert costs[1] < 1.2 * costs[0]
+
+
+def test_a_push_compares_its_keys_with_the_local_ones_once_for_workers_that_are_alike(tars_fleet):
+    model = create_model("Speech", __base__=App, rate=(int, 0), port=(int, 0))
+    for number in range(5):
+        tars_fleet.join(model(port=80), instance=f"host-{number}")
+    with patch.object(WorkerView, "overriding_source", autospec=True, side_effect=WorkerView.overriding_source) as spy:
+        assert len(tars_fleet.push("app", {"rate": 1}).applied) == 5
+    assert spy.call_count == 1

@@ -4,11 +4,12 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from uuid import uuid4
 
+import pytest
 from pydantic import BaseModel, Field, create_model, field_validator, model_validator
 
 from tars_settings import Settings
 from tars_settings.live.in_place import update_instance
-from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.settings.model import read_local_values
 from tests.growth.lines import assert_linear
 
@@ -73,5 +74,26 @@ def test_a_push_is_linear_in_the_generated_values_of_nested_models() -> None:
     def prepare(size: int) -> Callable[[], None]:
         pushed = {f"devices.d{n}.port": n for n in range(size)}
         return prepare_push(Validated, {"devices": (dict[str, Device], {})}, pushed)
+
+    assert_linear(prepare, size=20)
+
+
+@pytest.mark.parametrize("key", ["limit_{}", "ports.p{}", "devices.d{}.port"])
+def test_a_push_is_linear_in_the_keys_that_it_changes(key: str) -> None:
+    def prepare(size: int) -> Callable[[], None]:
+        fields: dict[str, Any] = {f"limit_{n}": (int, 0) for n in range(size)}
+        model = create_model(
+            "App", __base__=Base, ports=(dict[str, int], {}), devices=(dict[str, Device], {}), **fields
+        )
+        settings, local = model(), read_local_values(model)
+        earlier = [Assignment("app", key.format(n), 1, 1, "id", "ops", 1) for n in range(size)]
+        later = [Assignment("app", key.format(n), 2, 2, "id", "ops", 2) for n in range(size)]
+        previous, _, _ = update_instance(settings, local, earlier, previous=None, last_known_good=tuple)
+
+        def push() -> None:
+            update_instance(settings, local, [*earlier, *later], previous=previous, last_known_good=tuple)
+            assert look_up(settings.model_dump(), later[-1].key) == 2
+
+        return push
 
     assert_linear(prepare, size=20)

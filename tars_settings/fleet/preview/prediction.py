@@ -12,10 +12,10 @@ from msgspec import UNSET
 
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.snapshot.desired_state import is_same
-from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, WorkerView
+from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, Holding, WorkerView
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name
-from tars_settings.protocol.status import LocalKeys
+from tars_settings.protocol.status import LocalKeys, Shadow
 from tars_settings.schema.model import Schema
 
 MODEL_DEFAULT = "nested model's own default"
@@ -66,6 +66,7 @@ class Prediction:
         self._values = {it.key: it.value for it in push if not (it.is_unset or it.is_ended)}
         application = views.before.application
         self._schemas = application.classes.schemas if application.is_known else []
+        self._confirmed: dict[str, bool] = {}
 
     def find_causes(self) -> list[Cause]:
         """Return every reason why the workers would not change as the diff shows, or might not."""
@@ -83,8 +84,7 @@ class Prediction:
                 causes.append(Cause("unknown", key))
             else:
                 known.append(key)
-        for key in known:
-            causes += self._find_override(key)
+        causes += self._find_overrides(known)
         for key in known:
             causes += self._find_local_causes(key)
 
@@ -108,13 +108,17 @@ class Prediction:
             if change.scope in self._outcome.inherited and not explained.overlaps(self._before.own_name(part)):
                 yield Cause("rejected_old", part)
 
-    def _find_override(self, key: str) -> Iterator[Cause]:
-        """Yield the scope that overrides a pushed key, if any does."""
-        view, name = self._contested, self._contested.own_name(key)
-        accepted = view.infer_shadows(self._scope, key, view.accepted(name))
+    def _find_overrides(self, keys: Sequence[str]) -> Iterator[Cause]:
+        """Yield the scopes that override the pushed keys."""
+        view = self._contested
+        accepted = view.infer_shadows(self._scope, keys, view.accepted_index)
         # A worker validates its rejected changes again with each push. They can add an override or remove one.
-        has_rejections = len(view.accepted(name)) < len(view.assignments(name))
-        retried = view.infer_shadows(self._scope, key, view.assignments(name)) if has_rejections else accepted
+        retried = view.infer_shadows(self._scope, keys, view.pushed_index) if view.has_rejections else accepted
+        for key in keys:
+            yield from self._describe_override(key, accepted.get(key, []), retried.get(key, []))
+
+    def _describe_override(self, key: str, accepted: Sequence[Shadow], retried: Sequence[Shadow]) -> Iterator[Cause]:
+        """Yield the scope that overrides a pushed key, if any does."""
         shadows = accepted or retried
         if not shadows:
             return
@@ -126,7 +130,7 @@ class Prediction:
         for entry in entries:
             yield Cause("stronger", entry.key, entry.scope, self._kept_value(entry.key, entry.scope))
         if not entries:
-            yield Cause("stronger", key, source, self._kept_value(name, source))
+            yield Cause("stronger", key, source, self._kept_value(self._contested.own_name(key), source))
 
     def _find_kept_entries(self, key: str) -> list[Assignment]:
         """Return the entries that override an unset. Empty if they contain a secret, which a name can be too."""
@@ -139,8 +143,8 @@ class Prediction:
 
         The same operation can change that scope too, and a dict is only a part of what workers merge.
         """
-        old = look_up(merge(it for it in self._before.accepted(key) if it.scope == source), key)
-        new = look_up(merge(it for it in self._after.accepted(key) if it.scope == source), key)
+        old = self._before.accepted_index(key).in_scopes(source).value_at(key)
+        new = self._after.accepted_index(key).in_scopes(source).value_at(key)
         if new is UNSET or isinstance(new, dict) or not is_same(old, new) or not self._is_held(key):
             return ""
         return json.dumps(self._outcome.mask(key, new, scope=source))
@@ -148,10 +152,16 @@ class Prediction:
     def _is_held(self, key: str) -> bool:
         """Return whether the workers' status shows that nothing keeps them from using the fleet's value of a key."""
         view, name = self._before, self._before.own_name(key)
-        if view.local is None or any(overlap(it.key, name) and view.find_refusal(it) for it in view.assignments(name)):
+        pushed = view.pushed_index(name).around(name)
+        if view.local is None or any(overlap(it.key, name) and view.find_refusal(it) for it in pushed):
             return False
         holdings = view.holdings(name)
-        return bool(holdings) and not any(it.obstacle or it.setting.info.local for it in holdings)
+        return bool(holdings) and all(map(self._is_confirmed, holdings))
+
+    def _is_confirmed(self, holding: Holding) -> bool:
+        if holding.key not in self._confirmed:  # All entries of a dict belong to one setting.
+            self._confirmed[holding.key] = not (holding.obstacle or holding.setting.info.local)
+        return self._confirmed[holding.key]
 
     def _find_deviations(self, explained: KeySet, replaced: KeySet) -> Iterator[Cause]:
         """Yield the values that the workers' other scopes or own defaults give them, except at *explained* keys."""
@@ -181,7 +191,7 @@ class Prediction:
 
     def _pushed_at(self, key: str) -> tuple[Any, Any]:
         """Return the workers' old and new pushed value at a key."""
-        return look_up(merge(self._before.assignments(key)), key), look_up(merge(self._after.assignments(key)), key)
+        return self._before.pushed_index(key).value_at(key), self._after.pushed_index(key).value_at(key)
 
     def _find_hiding(self, key: str, value: Any, *, is_in_object: bool) -> Iterator[Cause]:
         """Yield the reasons, apart from other pushes, why the workers would not use one pushed leaf value."""

@@ -14,7 +14,7 @@ from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
-from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
+from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of, top_level_field
 from tars_settings.schema.model import SettingInfo
 
 
@@ -142,12 +142,16 @@ class Outcome:
 
         *explained* are the keys to skip, under the worker's own names.
         """
+        by_field: dict[object, tuple[ScopeValues, ScopeValues]] = {}  # The entries of a dict share their values.
         for key in self.differences:
             name = before.own_name(key)
             is_explained = explained.overlaps(name) and not explained.has_below(name)
             if is_explained or not (self._can_deviate(before, name) or self._can_deviate(after, name)):
                 continue
-            old, new = self._worker_values(before, key), self._worker_values(after, key)
+            field = top_level_field(name), name == key
+            if field not in by_field:
+                by_field[field] = self._worker_values(before, key), self._worker_values(after, key)
+            old, new = by_field[field]
             changed = KeySet([*map(key_of_part, self.differences[key]), *self._differing(key, old, new)])
             in_new = self._differing(key, self.new, new)
             for part in dict.fromkeys([*in_new, *self._differing(key, self.old, old)]):
@@ -160,7 +164,8 @@ class Outcome:
         has_other_classes = application.is_known and not application.classes.has_same_classes(self.application.classes)
         if has_other_classes and self.scope != ALL:
             return view.defines(key)
-        return any(it.scope not in self.inherited for it in view.assignments(key))
+        further_scopes = [scope for scope in view.scopes if scope not in self.inherited]
+        return bool(view.pushed_index(key).in_scopes(*further_scopes).assignments)
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         name = view.own_name(key)

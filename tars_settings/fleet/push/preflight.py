@@ -81,6 +81,8 @@ class _Preflight:
         self._answers: list[tuple[Worker, Answer]] = []
         self._objections: dict[tuple[str, ...], WorkerKey] = {}
         """What a worker would reject without its overrides, by the worker's schemas."""
+        self._local_keys: dict[object, set[str]] = {}
+        """The results of `_set_locally`, which most workers share."""
 
     def run(self) -> tuple[WorkerKey, ...]:
         queue = deque[list[Worker]]()
@@ -202,7 +204,7 @@ class _Preflight:
 
     def _shadowed(self, worker: Worker) -> set[str]:
         view = self._snapshot.worker_views.of(worker)
-        return {key for key, value in self._values.items() if view.would_override(self._scope, key, value)}
+        return view.predict_overridden(self._scope, self._values)
 
     def _missing(self, worker: Worker) -> set[str]:
         """Return the pushed keys that a worker's classes define and that no worker with those classes has validated."""
@@ -248,7 +250,11 @@ class _Preflight:
         """Return the pushed keys that a worker probably overrides. A status omits dict entries, unlike a response."""
         if not worker.status.local:
             return set()
-        return set(filter(self._snapshot.worker_views.of(worker).overriding_source, self._values))
+        view = self._snapshot.worker_views.of(worker)
+        kind = view.application, worker.status.local, worker.status.assigned
+        if kind not in self._local_keys:
+            self._local_keys[kind] = set(filter(view.overriding_source, self._values))
+        return self._local_keys[kind]
 
 
 def _blame_departure(worker: Worker) -> ObjectionError:

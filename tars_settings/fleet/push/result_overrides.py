@@ -7,12 +7,13 @@ from msgspec.structs import replace
 from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.field_index import FieldIndex, index_by_field
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import is_at_or_above
+from tars_settings.protocol.names import keys_above, top_level_field
 from tars_settings.protocol.query import Answer
 from tars_settings.protocol.reasons import marked_rollback
 from tars_settings.protocol.shadowing import shadowed_values, unsets_other_entries
@@ -34,19 +35,20 @@ def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assign
     *requested* are the keys that the operator named. The push has more if a whole dict stands in for an entry.
     """
     restores_values = not push.for_s and marked_rollback(push.reason) is not None
+    pushed_keys, requested_keys = set(push.keys), set(requested)
     ended = []
     for assignment in earlier:
-        if not assignment.for_s or not _is_covered(assignment, push.keys):
+        if not assignment.for_s or not _is_covered(assignment, pushed_keys):
             continue
         # A permanent push or a cancellation is meant to end the temporary values at its keys. A rollback is not.
-        is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested)
+        is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested_keys)
         if restores_values or not is_intended:
             ended.append(assignment)
     return tuple(ended)
 
 
-def _is_covered(assignment: Assignment, keys: Iterable[str]) -> bool:
-    return any(is_at_or_above(key, assignment.key) for key in keys)
+def _is_covered(assignment: Assignment, keys: set[str]) -> bool:
+    return not keys.isdisjoint(keys_above(assignment.key))
 
 
 def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collection[str]) -> set[WorkerKey]:
@@ -91,8 +93,13 @@ def _find_in_scopes(
     own = [assignment for assignment in snapshot.assignments(scope) if assignment.key in pushed_names]
     found = set()
     for other in stronger_scopes:
-        for assignment, _ in shadowed_values([*own, *snapshot.assignments(other)]):
-            if not unsets_other_entries(scope, assignment.key, list(snapshot.pushes.assignments((scope, other)))):
+        shadowed = shadowed_values([*own, *snapshot.assignments(other)])
+        if not shadowed:
+            continue
+        fields = index_by_field(snapshot.pushes.assignments((scope, other)))
+        for assignment, _ in shadowed:
+            index = fields.get(top_level_field(assignment.key), FieldIndex([]))
+            if not unsets_other_entries(scope, assignment.key, index.around(assignment.key)):
                 found.add(WorkerKey(other, pushed_names[assignment.key]))
     return found
 
