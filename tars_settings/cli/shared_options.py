@@ -101,5 +101,10 @@ force_option = option(
     is_flag=True,
     help="Skip all validation and prompts: publish even if the service or key is unknown or the value is invalid.",
 )
+strict_option = option(
+    "--strict",
+    is_flag=True,
+    help="Push nothing, and exit with 1, if a secret would be erased or a field is misspelt. --force overrides this.",
+)
 dry_run_option = option("--dry-run", is_flag=True, help="Show the diff and the affected workers without pushing.")
 reveal_option = option("--reveal", is_flag=True, help="Show secrets.")

@@ -14,7 +14,7 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command
-from tars_settings.cli.formats.ambiguous_values import warn_of_boolean_strings, warn_of_unmasked_secrets
+from tars_settings.cli.formats.ambiguous_values import warn_of_boolean_strings
 from tars_settings.cli.pushing import plan_changes, push_and_wait
 from tars_settings.cli.shared_options import (
     reason_option,
@@ -70,7 +70,6 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     if not confirm("Edit the file again?", default=True):
                         raise PushError(UNCHANGED) from None
                     seen_epoch = fleet.last_epoch(service)  # The user has now seen the conflicting changes.
-        warn_of_unmasked_secrets(snapshot, {service: plan.delta.values})
         yield with_differences(first, snapshot, plan)
         yield from results
 

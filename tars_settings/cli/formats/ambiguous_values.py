@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from tars_settings.cli.terminal.output import warn
-from tars_settings.fleet.snapshot import FleetSnapshot, describe_unmasked_secrets
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.schema.model import Schema, options_of, schemas_below
 from tars_settings.schema.parsing import Number
 
@@ -28,12 +28,6 @@ def warn_of_boolean_strings(snapshot: FleetSnapshot, scope: str, values: Mapping
             else:
                 hint = f"write {boolean} without quotes"
             warn(f"{name} is set to the string '{scalar}'. For a boolean, {hint}")
-
-
-def warn_of_unmasked_secrets(snapshot: FleetSnapshot, by_scope: Mapping[str, Mapping[str, Any]]) -> None:
-    """Warn once about each setting that commands display although its value looks secret."""
-    for warning in describe_unmasked_secrets(snapshot, by_scope):
-        warn(warning)
 
 
 def warn_of_leading_zeros(values: Mapping[str, Any]) -> None:

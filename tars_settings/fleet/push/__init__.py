@@ -1,14 +1,22 @@
 """The stages of a push: planning it, signing and publishing it, and collecting acknowledgements."""
 
 from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.push.cautions import (
+    Caution,
+    find_cautions,
+    find_pruning_cautions,
+    find_standing_advice,
+    require_no_loss,
+)
 from tars_settings.fleet.push.compare_and_swap import check_expected
 from tars_settings.fleet.push.edits import parse_edits
-from tars_settings.fleet.push.misspellings import describe_unknown_fields
+from tars_settings.fleet.push.order import with_new_overrides_first
 from tars_settings.fleet.push.plan import PlannedPush, Validation, draft_push, with_current_names
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey, describe_unvalidated
 
 __all__ = [
+    "Caution",
     "Changes",
     "PlannedPush",
     "PushResult",
@@ -16,9 +24,13 @@ __all__ = [
     "Validation",
     "WorkerKey",
     "check_expected",
-    "describe_unknown_fields",
     "describe_unvalidated",
     "draft_push",
+    "find_cautions",
+    "find_pruning_cautions",
+    "find_standing_advice",
     "parse_edits",
+    "require_no_loss",
     "with_current_names",
+    "with_new_overrides_first",
 ]

@@ -67,6 +67,7 @@ class PendingPush:
         self._is_conditional = False
         self.unvalidated: tuple[WorkerKey, ...] = ()
         """The workers on which pre-flight validation was incomplete."""
+        self.cautions: tuple[str, ...] = ()
         self._rivals = NO_RIVALS
         """The latest result of `_find_rivals`. It is kept, because acknowledgements change far more often."""
         self._rivals_input: tuple[JournalStore, int] | None = None
@@ -277,6 +278,7 @@ class PendingPush:
             conflicts=rivals.conflicts,
             is_final=any(journal.complete_since >= self._delta.epoch for journal in journals),
             unvalidated=self.unvalidated,
+            cautions=self.cautions,
         )
         push = SentPush(
             self._scope,

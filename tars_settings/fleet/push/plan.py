@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.push.cautions import Caution, find_cautions
 from tars_settings.fleet.push.preflight import preflight, skip_preflight
 from tars_settings.fleet.push.prepare import find_secret_marks, make_compatible, prepare_delta
 from tars_settings.fleet.push.renames import Renames
@@ -55,6 +56,7 @@ class PlannedPush(Struct, frozen=True, kw_only=True):
     """What `Validation.WARN` has found."""
     unvalidated: tuple[WorkerKey, ...] = ()
     """As in `PushResult`."""
+    cautions: tuple[Caution, ...] = ()
 
 
 def plan_push(
@@ -74,7 +76,6 @@ def plan_push(
     snapshot = observer.snapshot()
     writer = observer.store.trust.writers.get(signer.key_id) if signer else None
     plan = draft_push(snapshot, scope, changes, writer, by=by, step=step)
-    check_delta_size(scope, plan.delta)  # First, because validating and previewing such a push is slow.
     if validation is Validation.SKIP:
         return plan
     try:
@@ -120,14 +121,17 @@ def draft_push(
             renamed[key] = next(name for name in renames.names_of(key) if name in changes.values)
     secrets = find_secret_marks(snapshot, scope, compatible, other_names)
     has_whole_dicts = not compatible.values.keys() <= changes.values.keys()
+    delta = prepare_delta(snapshot, scope, compatible, writer, secrets=secrets, by=by, step=step)
+    check_delta_size(scope, delta)  # First, because examining such a push is slow.
     return PlannedPush(
         scope=scope,
         changes=changes,
         compatible=compatible,
-        delta=prepare_delta(snapshot, scope, compatible, writer, secrets=secrets, by=by, step=step),
+        delta=delta,
         other_names=other_names,
         renamed=renamed,
         seen_epoch=snapshot.last_epoch(scope) if has_whole_dicts else None,
+        cautions=find_cautions(snapshot, scope, replace(compatible, values=delta.values), delta.secret),
     )
 
 

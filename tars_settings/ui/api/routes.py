@@ -18,7 +18,7 @@ from tars_settings.errors import ConfigurationError, PushError
 from tars_settings.fleet.display import mask_rollout, masked_history
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import PastPush, Rollout
-from tars_settings.fleet.push import draft_push
+from tars_settings.fleet.push import draft_push, find_cautions
 from tars_settings.fleet.rollout import DEFAULT_BAKE_S
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.legacy.markers import as_free_text
@@ -45,7 +45,6 @@ from tars_settings.ui.views.review import (
     PreviewAnswer,
     RollbackPlan,
     describe_exemptions,
-    describe_misspellings,
     describe_preview,
     describe_refusal,
     describe_rollback,
@@ -165,16 +164,18 @@ class Routes:
             return PreviewAnswer(error="require_work needs one or more canary groups")
         snapshot = self._fleet.snapshot(scope)
         try:
-            requested = {**values, **snapshot.parse(scope, texts)}  # A randomised secret has no fields left to check.
+            requested = {**values, **snapshot.parse(scope, texts)}
             if not self._reveal_secrets:
                 values, texts = randomize_secrets(snapshot, scope, values, texts)
             changes = replace(parse_changes(self._fleet, snapshot, scope, values, texts, unset), for_s=for_s)
             if canary:
                 require_no_unset(changes)
-            answer = describe_preview(snapshot, draft_push(snapshot, scope, changes, None))
-            misspellings = describe_misspellings(snapshot, scope, requested)
+            plan = draft_push(snapshot, scope, changes, None)
+            if not self._reveal_secrets:  # A randomised secret is neither empty, nor has it fields to check.
+                plan = replace(plan, cautions=find_cautions(snapshot, scope, replace(changes, values=requested)))
+            answer = describe_preview(snapshot, plan)
             exemptions = describe_exemptions(snapshot, scope, canary)
-            answer = replace(answer, caveats=[*misspellings, *answer.caveats, *exemptions])
+            answer = replace(answer, caveats=[*answer.caveats, *exemptions])
         except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
             return PreviewAnswer(error=error.message)
         if canary and (refusal := describe_refusal(self._fleet, scope, changes, canary, bake_s)):

@@ -1,18 +1,17 @@
 """The contents of the review panel: the preview of a push or rollback, and the parsing that it shares with the push."""
 
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from operator import attrgetter
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.display import WorkerNames, format_key
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plans
-from tars_settings.fleet.push import Changes, PlannedPush, Validation, describe_unknown_fields, parse_edits
+from tars_settings.fleet.push import Caution, Changes, PlannedPush, Validation, parse_edits
 from tars_settings.fleet.rollout import Exemptions, parse_groups
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker, masked_settings
 from tars_settings.mask import MASK
@@ -83,7 +82,8 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     """Return the preview of a push, without its command."""
     scope, preview = plan.scope, preview_plan(snapshot, plan)
     impact = preview.impact
-    caveats = [describe_impact(line) for line in describe_caveats(snapshot, preview)]
+    caveats = [_describe_caution(caution) for caution in plan.cautions]
+    caveats += [describe_impact(line) for line in describe_caveats(snapshot, preview)]
     diff = describe_differences(snapshot, scope, preview.differences)
     is_complete = 0 < impact.workers == impact.online + impact.offline
     summary = summarize_impact(impact, is_invalid=bool(plan.objections))
@@ -91,14 +91,9 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     return PreviewAnswer(diff=diff, unchanged=unchanged, summary=summary, is_complete=is_complete, caveats=caveats)
 
 
-def describe_misspellings(
-    snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any], secret_keys: Collection[str] = ()
-) -> list[ImpactAnswer]:
-    """Return the warnings of `describe_unknown_fields` as caveats."""
-    return [
-        ImpactAnswer(subject="Unknown field", text=f": {text}", is_problem=True, keeps_value=False, count=0, workers=())
-        for text in describe_unknown_fields(snapshot, scope, values, secret_keys)
-    ]
+def _describe_caution(caution: Caution) -> ImpactAnswer:
+    text = f": {caution.text}"
+    return ImpactAnswer(subject="Warning", text=text, is_problem=True, keeps_value=False, count=0, workers=())
 
 
 def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[ImpactAnswer]:
@@ -138,15 +133,13 @@ def describe_rollback(fleet: Fleet, scope: str, epoch: int) -> RollbackPlan:
     plan = fleet.make_plan(scope, changes, Validation.WARN)
     masked = with_plans(snapshot, [plan]).mask(scope, changes.values)
     texts = {key: write_text(schema, key, value) for key, value in masked.items()}
-    preview = describe_preview(snapshot, plan)
-    misspellings = describe_misspellings(snapshot, scope, plan.delta.values, plan.delta.secret)
     return RollbackPlan(
         values=texts,
         unset=changes.unset,
         reason=changes.reason,
         for_s=changes.for_s,
         seen_epoch=snapshot.last_epoch(scope),
-        preview=replace(preview, caveats=[*misspellings, *preview.caveats]),
+        preview=describe_preview(snapshot, plan),
         objections=plan.objections,
     )
 

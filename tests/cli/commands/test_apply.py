@@ -148,3 +148,23 @@ def test_a_cancelled_override_is_not_named(ann: Person, join: Join, file: Path) 
     epoch = ann.read("push", "stt-worker", "log_level=DEBUG", "--for", "1h")["epoch"]
     ann.type("rollback", "stt-worker", epoch, "--yes")
     assert ann.run("apply", file).stderr == ""
+
+
+@pytest.mark.in_memory
+def test_a_linked_directory_is_named_and_prevents_only_a_removal(ann: Person, join: Join, tmp_path: Path) -> None:
+    kitchen, production, common = join("kitchen"), tmp_path / "production", tmp_path / "common"
+    (production / "v2").mkdir(parents=True)
+    (production / "v2" / "own.yaml").write_text("stt-worker: {silence_s: 2}")
+    (production / "current").symlink_to("v2")
+    common.mkdir()
+    (production / "common").symlink_to(common)
+    assert "Skipped" not in ann.type("apply", production, "--prune"), "neither link hides a file"
+
+    (common / "shared.yaml").write_text("stt-worker: {vad_threshold: 0.7}")
+    assert f"Skipped {production / 'common'}" in ann.type("apply", production, "--prune")
+    ann.type("push", "stt-worker", "vad_threshold=0.7")
+    assert "would remove vad_threshold" in ann.type("apply", production, "--prune", exit_code=1)
+    assert kitchen.current.vad_threshold == 0.7
+
+    (production / "shared.yaml").symlink_to(common / "shared.yaml")
+    assert "Skipped" not in ann.type("apply", production, "--prune")

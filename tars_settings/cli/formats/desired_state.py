@@ -1,0 +1,94 @@
+"""Finding and reading the files for `apply`."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from os.path import isdir, realpath
+from pathlib import Path
+from typing import Any
+
+from tars_settings.cli.formats.read_values import (
+    SUFFIXES,
+    find_repeated_keys,
+    list_names_in,
+    read_object_file,
+    read_values,
+)
+from tars_settings.errors import StorageError
+from tars_settings.fleet.push import Renames
+from tars_settings.fleet.snapshot import FleetSnapshot
+from tars_settings.protocol.names import KeySet, is_scope
+
+Files = Mapping[str, Mapping[str, Sequence[str]]]
+"""The keys that each file sets, by scope and then by file."""
+
+
+def read_scopes(snapshot: FleetSnapshot, path: str) -> tuple[dict[str, dict[str, Any]], Files]:
+    """Return the desired values by scope, and the files that set them. Raises StorageError."""
+    scopes: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    known: defaultdict[str, KeySet] = defaultdict(KeySet)
+    names: defaultdict[str, set[str]] = defaultdict(set)
+    files: defaultdict[str, dict[str, list[str]]] = defaultdict(dict)
+    for file in _find_files(path):
+        for scope, section in _read_sections(snapshot, file):
+            files[scope][file] = []
+            for key, value in read_values(snapshot, scope, section).items():
+                if known[scope].overlaps(key):
+                    other = next(other for other, keys in files[scope].items() if KeySet(keys).overlaps(key))
+                    places = f"{other} and {file} both set" if other != file else f"{file} repeats"
+                    raise StorageError(f"{places} {key} of {scope}: remove one of the two")
+                known[scope].add(key)
+                scopes[scope][key] = value
+                files[scope][file].append(key)
+            names[scope] |= list_names_in(section)  # Also for an empty section, which `--prune` covers too.
+    desired = {scope: Renames(snapshot, scope).keep_aliases(scopes[scope], names[scope]) for scope in names}
+    return desired, files
+
+
+def _read_sections(snapshot: FleetSnapshot, file: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield each scope of a file with its section, which may be empty. Raises StorageError."""
+    contents = read_object_file(file)
+    if contents.get("type") == "object" and "properties" in contents:
+        return  # A JSON Schema for these files may be stored next to them.
+    for scope, content in contents.items():
+        if scope.startswith(("x-", ".")) and scope not in snapshot.services():
+            continue  # An extension key that only holds YAML anchors, as in Compose files.
+        if not is_scope(scope) or not isinstance(content, dict | None):
+            raise StorageError(
+                f"{file}: {scope!r} is not a service with values. Expected `SERVICE:` followed by `KEY: VALUE`"
+            )
+        section = content or {}
+        repeated = find_repeated_keys(snapshot, scope, section)
+        if repeated:
+            raise StorageError(f"{file} sets {repeated[0]} of {scope} under two names: remove one of the two")
+        yield scope, section
+
+
+def _find_files(path: str) -> Iterable[str]:
+    if not path:  # `Path("")` would mean the current directory.
+        raise StorageError("PATH is empty: specify a file or a directory")
+    if not Path(path).is_dir():
+        return [path]
+    files = sorted(map(str, _list_files(Path(path))))
+    if not files:
+        raise StorageError(f"{path} contains no YAML, TOML or JSON files")
+    return files
+
+
+def find_skipped_links(path: str) -> list[str]:
+    """Return the links to directories below *path* that have files which `read_scopes` does not read."""
+    if not path or not Path(path).is_dir():
+        return []
+    read = set(map(realpath, _list_files(Path(path))))
+    links = [entry for entry in _list_visible(Path(path)) if entry.is_symlink() and isdir(entry)]
+    return sorted(str(link) for link in links if not read.issuperset(map(realpath, _list_files(link))))
+
+
+def _list_files(directory: Path) -> Iterator[Path]:
+    return (entry for entry in _list_visible(directory) if entry.suffix.lower() in SUFFIXES)
+
+
+def _list_visible(directory: Path) -> Iterator[Path]:
+    """Yield everything below a directory that is not hidden, without following links."""
+    for entry in directory.rglob("*"):
+        if not any(part.startswith(".") for part in entry.relative_to(directory).parts):
+            yield entry

@@ -1,0 +1,61 @@
+"""Warnings about valid values that are probably a mistake. A plan carries them, so every way to push has the same."""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from tars_settings.errors import PushError
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.push.misspellings import describe_unknown_fields
+from tars_settings.fleet.snapshot import FleetSnapshot, describe_unmasked_secrets, find_emptied_secrets
+from tars_settings.protocol.reasons import marked_rollback
+
+
+class Caution(Struct, frozen=True):
+    """A warning about the values of a push. It contains no value."""
+
+    text: str
+    remedy: str = ""
+    """How to avoid the loss, if the push loses something. Mere advice has none, and never fails a strict push."""
+
+
+def find_cautions(
+    snapshot: FleetSnapshot, scope: str, changes: Changes, secret_keys: Collection[str] = ()
+) -> tuple[Caution, ...]:
+    """Return the warnings for changes with JSON values. Names of fields are hidden in *secret_keys*.
+
+    An unset and a rollback remove a secret on purpose, and a temporary value gives it back, so none of them erases.
+    """
+    cautions = []
+    if not changes.for_s and not marked_rollback(changes.reason):
+        for key in find_emptied_secrets(snapshot, scope, changes.values, unset=()):
+            text = f"{key} of {scope} holds a secret, and this push erases it."
+            cautions.append(Caution(text, "Check where the new value comes from, or unset the secret instead."))
+    for text in describe_unknown_fields(snapshot, scope, changes.values, secret_keys):
+        cautions.append(Caution(text, "Correct or remove the field."))
+    cautions += map(Caution, describe_unmasked_secrets(snapshot, {scope: changes.values}))
+    return tuple(cautions)
+
+
+def find_standing_advice(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> list[Caution]:
+    """Return the warnings for values that a scope already has. Leaving them as they are loses nothing."""
+    texts = describe_unknown_fields(snapshot, scope, values) + describe_unmasked_secrets(snapshot, {scope: values})
+    return [Caution(text) for text in texts]
+
+
+def find_pruning_cautions(snapshot: FleetSnapshot, scope: str, pruned: Iterable[str]) -> tuple[Caution, ...]:
+    """Return the warnings for keys that are unset only because no file lists them."""
+    remedy = "To keep the secret, declare it as SecretStr. To remove it, unset it first."
+    keys = find_emptied_secrets(snapshot, scope, {}, pruned)
+    return tuple(Caution(f"{key} of {scope} holds a secret, and --prune erases it.", remedy) for key in keys)
+
+
+def require_no_loss(cautions: Iterable[Caution], *, override: str) -> None:
+    """Raise PushError unless all cautions are mere advice. *override* is the caller's name for forcing the push."""
+    losses = [caution for caution in cautions if caution.remedy]
+    if not losses:
+        return
+    texts = " ".join(loss.text for loss in losses)
+    remedies = " ".join(dict.fromkeys(loss.remedy for loss in losses))
+    raise PushError(f"nothing was pushed: {texts}", f"{remedies} To push anyway, add {override}.", separator=" ")

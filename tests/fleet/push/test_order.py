@@ -1,0 +1,79 @@
+"""While `apply` runs, a worker holds either its old value or its new one."""
+
+import json
+from itertools import product
+
+import pytest
+
+from tars_settings import Settings
+from tars_settings.fleet.fleet import Fleet
+from tests.support.command_line import OldSttSettings
+from tests.support.sampling import sample
+
+pytestmark = pytest.mark.in_memory
+
+SCOPES = ["app", "app@edge", "app@kitchen"]
+LAYOUTS = list(product([True, False], repeat=len(SCOPES)))
+"""Which of the scopes set the value."""
+
+
+class App(Settings, service="app"):
+    model: str = "default"
+    limits: dict[str, int] = {}
+
+
+@pytest.fixture
+def apply(ann, join, tmp_path, monkeypatch):
+    """Applies sections by scope. Returns the worker's settings after each push, and the scopes of the JSON lines."""
+    live, states, publish = join("kitchen", App, TARS_SETTINGS_GROUPS="edge"), [], Fleet.publish_plan
+
+    def publish_and_look(*arguments, **options):
+        result = publish(*arguments, **options)
+        states.append(live.current)
+        return result
+
+    def apply(sections, *options):
+        states[:] = [live.current]
+        (tmp_path / "fleet.json").write_text(json.dumps(sections))
+        result = ann.run("apply", tmp_path / "fleet.json", "--prune", "--json", *options)
+        assert result.exit_code == 0, result.output
+        return states, [json.loads(line)["scope"] for line in result.stdout.splitlines()[:-1]]
+
+    monkeypatch.setattr(Fleet, "publish_plan", publish_and_look)
+    return apply
+
+
+def sections(layout, commit):
+    pairs = zip(SCOPES, layout, strict=True)
+    return {scope: {"model": f"{commit} {scope}"} if is_set else {} for scope, is_set in pairs}
+
+
+@pytest.mark.parametrize("old", sample(LAYOUTS, every=3))
+def test_no_commit_shows_a_third_value(apply, old):
+    for new in LAYOUTS:
+        apply(sections(old, "old"))
+        states, listed = apply(sections(new, "new"))
+        assert {state.model for state in states} == {states[0].model, states[-1].model}, new
+        assert listed == sorted(listed, key=SCOPES.index)
+        assert len(listed) == len(states) - 1
+
+
+def test_a_newly_pinned_entry_of_a_dict_keeps_its_value(apply):
+    apply({"app": {"limits": {"a": 1}}, "app@edge": {"limits": {"b": 1}}})
+    states, _ = apply({"app": {"limits": {"a": 2}}, "app@edge": {"limits": {"a": 1, "b": 1}}})
+    assert {state.limits["a"] for state in states} == {1}
+
+
+def test_a_forced_apply_starts_with_the_widest_scope(apply):
+    states, _ = apply({"app": {"model": "large"}, "app@edge": {"model": "small"}}, "--force")
+    assert [state.model for state in states] == ["default", "large", "small"]
+
+
+def test_json_lists_the_pushes_up_to_a_failed_one(ann, join, tmp_path, monkeypatch):
+    join("attic", OldSttSettings), join("kitchen", TARS_SETTINGS_GROUPS="edge")
+    monkeypatch.setattr("tars_settings.fleet.push.plan._check_schemas", lambda *_: None)
+    monkeypatch.setattr("tars_settings.fleet.push.plan.preflight", lambda *_: ())
+    (tmp_path / "fleet.yaml").write_text("stt-worker: {vad_threshold: 0.9}\nstt-worker@edge: {vad_threshold: 0.5}")
+    result = ann.run("apply", tmp_path / "fleet.yaml", "--json")
+    pushes = [(line["scope"], line["is_ok"]) for line in map(json.loads, result.stdout.splitlines())]
+    assert (result.exit_code, pushes) == (1, [("stt-worker", False), ("stt-worker@edge", True)])
