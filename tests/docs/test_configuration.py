@@ -193,14 +193,21 @@ def test_no_limit_of_a_broker_is_zero() -> None:
 
 
 def test_the_kubernetes_manifest_declares_what_it_uses() -> None:
-    spec = yaml.safe_load((DOCS / "examples/stt-worker.yaml").read_text())["spec"]
-    pod = spec["template"]["spec"]
-    mounts = {mount["name"]: mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]}
-    claims = [claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]]
-    assert mounts.keys() == {*claims, *(volume["name"] for volume in pod["volumes"])}
-    variables = {variable["name"]: variable["value"] for variable in pod["containers"][0]["env"]}
-    assert variables["TARS_SETTINGS_FLEET_KEY"] == f"{mounts['keys']}/fleet.key"
-    assert "generic stt-worker --from-file=fleet.key\n" in (DOCS / "run/deployment.rst").read_text()
+    config, _service, *workloads = yaml.safe_load_all((DOCS / "examples/stt-worker.yaml").read_text())
+    assert (DOCS / "examples/mosquitto.conf").read_text().endswith(config["data"]["mosquitto.conf"])
+    deployments = []
+    for workload in workloads:
+        pod = workload["spec"]["template"]["spec"]
+        (container,) = pod["containers"]
+        mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+        claims = [claim["metadata"]["name"] for claim in workload["spec"].get("volumeClaimTemplates", [])]
+        assert mounts.keys() == {*claims, *(volume["name"] for volume in pod["volumes"])}
+        if workload["kind"] == "Deployment":
+            variables = {variable["name"]: variable["value"] for variable in container["env"]}
+            assert variables["TARS_SETTINGS_FLEET_KEY"] == f"{mounts['keys']}/fleet.key"
+            deployments.append(variables["TARS_SETTINGS_DEPLOYMENT"])
+    assert deployments == ["main", "canary"]
+    assert "generic stt-worker --from-file=fleet.key\n" in (DOCS / "run/kubernetes.rst").read_text()
 
 
 def test_the_alerts_use_metrics_that_exist() -> None:

@@ -49,7 +49,8 @@ def read_compose_file() -> Deployment:
 
 
 def read_kubernetes_manifest() -> Deployment:
-    pod = yaml.safe_load((DOCS / "examples/stt-worker.yaml").read_text())["spec"]["template"]["spec"]
+    *_, canary = yaml.safe_load_all((DOCS / "examples/stt-worker.yaml").read_text())
+    pod = canary["spec"]["template"]["spec"]
     (worker,) = pod["containers"]
     assert worker["securityContext"]["readOnlyRootFilesystem"]
     (volume,) = (mount["mountPath"] for mount in worker["volumeMounts"] if not mount.get("readOnly"))
