@@ -22,7 +22,7 @@ EXAMPLES = {
     "Masked string": {"api_key": "sesame", "url": "redis://ann:sesame@host"},
     "Suspect": {"salt": "sesame", "url": "https://hooks.chat.invalid/Invented0Token1For2This3Test"},
     "Empty secret": {"api_key": "", "salt": ""},
-    "Plain, filled or empty": {"name": "ann", "url": ""},
+    "Plain, filled or empty": {"name": "ann", "url": "", "webhook_url": ""},
 }
 
 
