@@ -135,7 +135,7 @@ def test_an_empty_secret_over_an_empty_masked_or_unknown_default_is_kept(
 ) -> None:
     tars_fleet.join(AppSettings)
     apply(tmp_path, {"app": {key: empty}})
-    apply(tmp_path, {"app": {}})
+    assert f"app keeps {key}: " in apply(tmp_path, {"app": {}})
     assert tars_fleet.snapshot().values("app") == {key: empty}
 
 
