@@ -124,6 +124,22 @@ def test_each_journal_is_written_once_and_read_a_few_times(fleet, broker, comman
     assert not list(host.state_dir.glob("revoked-*"))
 
 
+def test_the_values_that_a_person_keeps_are_one_batch(fleet, broker, monkeypatch):
+    monkeypatch.setattr("tars_settings.cli.commands.keys.is_interactive", lambda: True)
+    monkeypatch.setattr("tars_settings.cli.commands.keys.confirm", lambda _: True)
+    with count_traffic(broker.port) as traffic:
+        fleet.owner("ann", traffic.port).type("keys", "revoke", "ops-1")
+    assert_finished(fleet, REVOKE)
+    assert traffic.round_trips < GATEWAYS / 2
+
+
+def test_ctrl_c_says_that_the_key_is_gone_and_how_to_restore_the_values(fleet):
+    with patch("tars_settings.fleet.admin.kept_values.reserve_revisions", side_effect=KeyboardInterrupt):
+        output = fleet.owner("ann").type(*REVOKE, exit_code=130)
+    assert "ops-1 is revoked" in output
+    assert "tars-settings import" in output
+
+
 def test_forget_deletes_all_statuses_although_a_read_could_overtake_them(fleet, broker):
     with open_fleet(fleet.owner("ann")) as operator:
         invent_workers(operator.config, 120)

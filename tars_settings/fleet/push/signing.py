@@ -8,6 +8,7 @@ from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.signed_lines import SignedLine
+from tars_settings.protocol.writing.epochs import latest_order, order_after, order_of
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover
 
@@ -22,6 +23,15 @@ class JournalDrafts:
         """The fleet's journals, including the drafts."""
         self.lines: dict[str, tuple[SignedLine, ...]] = {}
         """What to publish, by topic."""
+        self._last_order: int | None = None
+
+    def take_order(self, unix_s: int) -> int:
+        """Return an `order` that sorts a new push after all others (W8). Only the first call reads every scope."""
+        if self._last_order is None:
+            self._last_order = latest_order(self.store, self.store.scopes)
+        order = order_after(self._last_order, unix_s)
+        self._last_order = order_of(unix_s, order)
+        return order
 
     def append(self, signer: Signer, scope: str, deltas: Collection[Delta], takeover: Takeover = NO_TAKEOVER) -> None:
         """Append deltas to the signer's journal. Raises PushError if it could not be published."""

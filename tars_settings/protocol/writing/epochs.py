@@ -123,12 +123,23 @@ def order_of(unix_s: int, order: int) -> int:
 
 def next_order(store: JournalStore, scope: str, unix_s: int) -> int:
     """Return the `order` that sorts a new push after all known pushes that can reach the same workers (W8)."""
+    others = store.scopes - {scope}
+    related = [other for other in others if ALL in (other, scope) or service_of(other) == service_of(scope)]
+    return order_after(latest_order(store, related), unix_s)
+
+
+def latest_order(store: JournalStore, scopes: Iterable[str]) -> int:
+    """Return the highest sort key of a push to any of the scopes, or -1."""
     latest = -1
-    for other in store.scopes - {scope}:
-        if ALL in (other, scope) or service_of(other) == service_of(scope):
-            for journal in store.journals(other):
-                for delta in journal.deltas:
-                    latest = max(latest, order_of(delta.pushed_at, delta.order))
+    for scope in scopes:
+        for journal in store.journals(scope):
+            for delta in journal.deltas:
+                latest = max(latest, order_of(delta.pushed_at, delta.order))
+    return latest
+
+
+def order_after(latest: int, unix_s: int) -> int:
+    """Return the `order` that sorts a new push after the sort key *latest*."""
     if latest < order_of(unix_s, 0):
         return 0  # The timestamp already gives the right order.
     return min(latest + 1, MAX_INTEGER)
