@@ -4,7 +4,6 @@ A cluster node can forward live messages while its retained messages stay frozen
 so only a write to a new topic reveals the fault. The live copy of that write tells a stale server from a denied write.
 """
 
-import logging
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
@@ -15,6 +14,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError
+from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.events import Disconnected, Publish, PublishDenied, Received, Subscribed
 from tars_settings.protocol.names import Topics
 
@@ -24,7 +24,7 @@ TIMEOUT_S = 4.0
 PAUSES_S = (0.02, 0.08, 0.4, 0.5, 0.5)
 """The wait after each read. A cluster acknowledges a message before all of its nodes have stored it."""
 
-_log = logging.getLogger("tars_settings.probe")
+_log = GuardedLogger("tars_settings.probe")
 
 
 class ProbeResult(Enum):

@@ -1,14 +1,14 @@
 """The warning for a process that starts on its defaults, because neither the broker nor the cache gave it values."""
 
-import logging
 from collections.abc import Sequence
 from pathlib import Path
 
 from tars_settings.config import FleetConfig
+from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.stored_values import has_last_known_good
 
-_log = logging.getLogger("tars_settings")
+_log = GuardedLogger()
 _warned: set[tuple[Path, str]] = set()
 """By fleet directory and service. `fetch` and a server can both start a service, which can have several classes."""
 

@@ -1,12 +1,12 @@
 """Setting a corrupt file aside, so that a new one can take its place and the old one can still be examined."""
 
-import logging
 from contextlib import suppress
 from pathlib import Path
 
+from tars_settings.logs import GuardedLogger
 from tars_settings.storage.private_files import replace_file
 
-_log = logging.getLogger("tars_settings")
+_log = GuardedLogger()
 
 
 def quarantine(path: Path) -> None:

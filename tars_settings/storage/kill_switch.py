@@ -1,6 +1,5 @@
 """The values that the kill switch pins on disk, out of reach of the processes that still receive live updates."""
 
-import logging
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -8,11 +7,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tars_settings.errors import StorageError
+from tars_settings.logs import GuardedLogger
 
 if TYPE_CHECKING:
     from tars_settings.storage.last_known_good import LastKnownGood
 
-_log = logging.getLogger("tars_settings")
+_log = GuardedLogger()
 
 
 class Pin:

@@ -194,4 +194,7 @@ def _log_event(event: str, text: str, request: Request, arguments: Mapping[str, 
         **more,
     }
     fields = {name: printable(value) for name, value in fields.items()}  # The values are untrusted input.
-    _log.warning(text, fields, extra=fields | {"event": event})  # Python drops lower levels by default.
+    if _log.isEnabledFor(logging.WARNING):  # Python drops lower levels by default.
+        record = _log.makeRecord(_log.name, logging.WARNING, __file__, 0, text, (fields,), None)
+        vars(record).update(fields, event=event)  # `extra` raises if the application's record factory sets `user`.
+        _log.handle(record)

@@ -1,5 +1,7 @@
 """Who may see and do what on the page, and the log records about it."""
 
+import logging
+
 import pytest
 from starlette.applications import Starlette
 from starlette.routing import Mount
@@ -102,3 +104,20 @@ def test_people_who_may_only_read_see_no_texts_of_environments(
     assert in_use["rooms"] == {"hall": ["4711" if shown else "**********"]}
     assert one["hides"][0].startswith('"ring" from fleet, push 1')
     assert ("4711" in settings, "4711" in answer) == (bool(shown), bool(shown))
+
+
+def test_the_log_works_beside_a_record_factory_that_sets_the_same_names(
+    client: TestClient, caplog: pytest.LogCaptureFixture, request: pytest.FixtureRequest
+) -> None:
+    plain = logging.getLogRecordFactory()
+
+    def with_user(*arguments, **options):
+        record = plain(*arguments, **options)
+        record.user = record.event = "the application's"
+        return record
+
+    request.addfinalizer(lambda: logging.setLogRecordFactory(plain))
+    logging.setLogRecordFactory(with_user)
+    response = client.post("/settings/api/reveal", json={"scope": "app", "key": "token"}, headers={"user": "ann"})
+    assert response.text == '"sesame"'
+    assert [(record.user, record.keys) for record in caplog.records] == [("ann", "token")]

@@ -1,6 +1,5 @@
 """When a worker publishes its status and its schemas (PROTOCOL rules H1 and H9)."""
 
-import logging
 import math
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -10,6 +9,7 @@ from msgspec.structs import replace
 from tars_settings.connection.client import Client
 from tars_settings.live.binding import Binding
 from tars_settings.live.reports.status_readback import Found, ReadBack, SchemaUploads
+from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.events import Connected, Event, Now, Publish, PublishDenied, Received
 from tars_settings.protocol.status import Status, encode_status, parse_status
 
@@ -18,7 +18,7 @@ MAX_CLOCK_JUMP_S = 60.0
 MAX_STATUS_AGE_S = 660.0
 """When an unchanged status is republished (H1). By default a catch-up comes first, and causes a status itself."""
 
-_log = logging.getLogger("tars_settings")
+_log = GuardedLogger()
 
 
 class StatusPublisher:

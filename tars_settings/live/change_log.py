@@ -1,0 +1,65 @@
+"""A worker's own record of when its settings changed.
+
+It names only top-level fields, because the name of a dict's entry is part of a value.
+"""
+
+import logging
+from collections import defaultdict
+from typing import Any, NamedTuple
+
+from tars_settings.live.watch import values_differ
+from tars_settings.logs import GuardedLogger, push_attributes
+from tars_settings.protocol.merge import Assignment, effective
+from tars_settings.protocol.names import top_level_field
+from tars_settings.settings.validation.snapshot import Snapshot
+from tars_settings.text import list_names
+
+MAX_NAMES = 10
+
+_log = GuardedLogger()
+
+
+class _Cause(NamedTuple):
+    scope: str
+    revision: int | None = None
+    """None if no push has set the field, as after a reload, or for a value that a validator derives."""
+    has_ended: bool = False
+    """Whether the push has expired or was revoked."""
+
+    def __str__(self) -> str:
+        if self.revision is None:
+            return self.scope
+        return f"revision {self.revision} of {self.scope}" + (" has ended" if self.has_ended else "")
+
+
+def log_changes(service: str, old: Snapshot[Any], new: Snapshot[Any]) -> None:
+    """Log the fields whose values differ, in one record for each cause."""
+    if not _log.isEnabledFor(logging.INFO):
+        return
+    causes = _find_causes(old, new)
+    changed = defaultdict[_Cause, list[str]](list)
+    for name in type(new.settings).model_fields:
+        is_same_object = vars(old.settings).get(name) is vars(new.settings).get(name)
+        if not is_same_object and values_differ(old.settings, new.settings, (name,)):
+            changed[causes.get(name, _Cause(service))].append(name)
+    for cause, names in changed.items():
+        attributes = push_attributes(cause.scope, cause.revision, names)
+        _log.info("%s: changed %s", str(cause), list_names(names, MAX_NAMES), extra=attributes)
+
+
+def _find_causes(old: Snapshot[Any], new: Snapshot[Any]) -> dict[str, _Cause]:
+    """Return, by field, the strongest push that has arrived, or else one that no longer applies."""
+    causes = {}
+    in_effect = set(map(_identity, effective(new.assignments)))
+    for assignment in effective(old.assignments):
+        if _identity(assignment) not in in_effect:
+            causes[top_level_field(assignment.key)] = _Cause(assignment.scope, assignment.epoch, has_ended=True)
+    known = set(map(_identity, old.assignments))
+    for assignment in new.assignments:
+        if _identity(assignment) not in known:
+            causes[top_level_field(assignment.key)] = _Cause(assignment.scope, assignment.epoch)
+    return causes
+
+
+def _identity(assignment: Assignment) -> tuple[str, int, str]:
+    return assignment.scope, assignment.epoch, assignment.key
