@@ -45,4 +45,7 @@ def find_file_with_persistence(directory: Path) -> Path | None:
 
 
 def _enables_persistence(text: str) -> bool:
-    return bool(re.search(r"^\s*persistence\s+true", text, re.MULTILINE))
+    has_option = re.search(r"^\s*persistence\s+(true|1)", text, re.MULTILINE)
+    # mosquitto 2.1 recommends a plugin, and does not start if the option is on too.
+    has_plugin = re.search(r"^\s*(global_plugin|plugin|plugin_load)\s.*persist[^/\n]*$", text, re.MULTILINE)
+    return bool(has_option or has_plugin)
