@@ -6,6 +6,7 @@ import pytest
 from pydantic import AliasChoices, Field, create_model
 
 from tars_settings import Settings, fetch, join
+from tests.support.waiting import wait_until
 
 
 class App(Settings, service="app"):
@@ -50,6 +51,7 @@ def test_each_change_is_logged_once_with_its_push(tars_fleet, caplog):
 def test_a_reload_has_no_revision(live, caplog, monkeypatch):
     monkeypatch.setenv("GREETING", "other")
     live.reload()
+    wait_until(lambda: logged(caplog))
     assert logged(caplog) == [("app", None, ["greeting"])]
 
 
