@@ -108,7 +108,7 @@ class WorkerAnswer(Struct, frozen=True):
     hidden: tuple[str, ...]
     """The settings that the worker's environment overrides."""
     restart: tuple[str, ...]
-    """The settings whose new value takes effect when the worker restarts."""
+    """The settings whose new value needs a restart to take full effect."""
 
 
 class WorkersAnswer(Struct, frozen=True):

@@ -177,7 +177,7 @@ def test_the_commands_show_what_needs_a_restart(tars_fleet, tmp_path):
     assert (live.current.port, live.status.restart) == (80, ())
 
     assert "1 pending a restart" in ann.type("push", "shop", "port=81")
-    assert re.search("shop@hall .*needs a restart to use port", ann.run("status", "shop").output)
+    assert re.search("shop@hall .*needs a restart to use port fully", ann.run("status", "shop").output)
 
 
 def test_a_root_model_is_reported_like_the_value_that_it_wraps(tars_fleet):

@@ -291,7 +291,7 @@ def _problem_tables(
 
 
 def _list_restarts(snapshot: FleetSnapshot, service: str, worker_names: WorkerNames) -> list[Line]:
-    """Return a line for each set of keys that workers use only after a restart."""
+    """Return a line for each set of keys for which workers need a restart."""
     names = defaultdict[str, list[str]](list)
     for worker in snapshot.workers(service):
         if worker.is_online and worker.status.restart:

@@ -285,7 +285,7 @@ def restart_warnings(settings: Sequence[Setting]) -> Iterator[str]:
     """Yield a warning for each setting that workers have yet to read again."""
     for setting in settings:
         if waiting := _find_outliers(setting, "restart"):
-            yield f"The new value of {setting.info.key} takes effect after a restart of {_list_workers(waiting)}."
+            yield f"The new value of {setting.info.key} is fully used after a restart of {_list_workers(waiting)}."
 
 
 def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:

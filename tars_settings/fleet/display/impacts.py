@@ -56,10 +56,10 @@ VERBS = {
     "other_old": Verb("now has {values} from {source}", "now have {values} from {source}"),
     "rejected_old": Verb("rejects the current value of {names}", "reject the current value of {names}"),
     "local_old": Verb("now takes {keys} from {origin}", "now take {keys} from {origin}"),
-    "restart": Verb("needs a restart to use {keys}", "need a restart to use {keys}"),
+    "restart": Verb("needs a restart to use {keys} fully", "need a restart to use {keys} fully"),
     "may restart": Verb(
-        "may need a restart to use {keys}, unless it started with the new value",
-        "may need a restart to use {keys}, unless they started with the new value",
+        "may need a restart to use {keys} fully, unless it started with the new value",
+        "may need a restart to use {keys} fully, unless they started with the new value",
     ),
     "frozen": Verb(
         "is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",

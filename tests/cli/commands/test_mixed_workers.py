@@ -176,8 +176,8 @@ def test_every_read_mentions_a_pending_restart(ann, start, tars_fleet) -> None:
     start(Old, "a")
     tars_fleet.push("api", {"port": 9090})
     for scope in ("api", "api@a"):
-        assert "takes effect after a restart of api@a" in ann.type("get", scope, "port")
-        assert "needs a restart to use port" in ann.type("explain", scope, "port")
+        assert "is fully used after a restart of api@a" in ann.type("get", scope, "port")
+        assert "needs a restart to use port fully" in ann.type("explain", scope, "port")
         assert "restart pending on api@a" in ann.type("list", scope)
     for number in range(20):
         report(tars_fleet, f"host-{number}", tars_fleet.workers()[0].status)

@@ -83,11 +83,11 @@ def test_a_group_without_workers_does_not_override_an_unset_of_other_entries(ann
 def test_a_change_may_end_a_pending_restart(ann: Person, join: Join) -> None:
     live = join("w1", App)
     started_with = live.current.pool
-    assert caveats(ann, "push app pool=16") == ["app@w1 needs a restart to use it"]
+    assert caveats(ann, "push app pool=16") == ["app@w1 needs a restart to use it fully"]
     ann.type("push", "app", "pool=16")
-    assert caveats(ann, "push app pool=16") == ["app@w1 needs a restart to use it"]
+    assert caveats(ann, "push app pool=16") == ["app@w1 needs a restart to use it fully"]
     assert caveats(ann, "push app pool=4") == [
-        "app@w1 may need a restart to use it, unless it started with the new value"
+        "app@w1 may need a restart to use it fully, unless it started with the new value"
     ]
     assert not ann.read("push", "app", "pool=4")["restart"]
     assert live.current.pool == started_with

@@ -186,7 +186,7 @@ function details(setting, row, scope) {
     info.examples && `For example: ${listNames(info.examples)}`,
     info.pattern && ["Pattern: ", quote(info.pattern)],
     scope === "_all" && services.length > 0 && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
-    info.restart && "Takes effect after a restart",
+    info.restart && "Needs a restart to take full effect",
     info.local && "Can be set only in the worker's environment",
     !source && (assignment ? describePush(assignment, row, scope) : required && "Required: has no default"),
     setting.is_partial && "The default is not published, so workers may hold more entries",
