@@ -172,7 +172,7 @@ def test_the_commands_show_what_needs_a_restart(tars_fleet, tmp_path):
     assert {key for key, line in rows.items() if "Needs a restart" in line} == restart_only(Shop)
 
     output = ann.type("push", "shop", "port=82", "--canary", "canary", exit_code=1)
-    assert "can apply port without a restart, so a canary would not test it" in output
+    assert "can fully apply port without a restart, so a canary would not test it" in output
     tars_fleet.settle()
     assert (live.current.port, live.status.restart) == (80, ())
 

@@ -46,7 +46,10 @@ def find_standing_advice(snapshot: FleetSnapshot, scope: str, values: Mapping[st
 
 def find_pruning_cautions(snapshot: FleetSnapshot, scope: str, pruned: Iterable[str]) -> tuple[Caution, ...]:
     """Return the warnings for keys that are unset only because no file lists them."""
-    remedy = "To keep the secret, declare it as SecretStr. To remove it, unset it first."
+    remedy = (
+        "To keep the secret, declare it as SecretStr. To remove it, unset it first. "
+        'If it is no secret, set json_schema_extra={"secret": False}.'
+    )
     keys = find_emptied_secrets(snapshot, scope, {}, pruned)
     return tuple(Caution(f"{key} of {scope} holds a secret, and --prune erases it.", remedy) for key in keys)
 

@@ -132,8 +132,8 @@ def test_the_preview_of_an_abort_shows_every_stage(ann: Person, lives: list[Any]
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("port=9 --canary canary", "no worker of api@canary can apply port without a restart"),
-        ("port=9 level=3 --canary canary --force", "no worker of api@canary can apply port without a restart"),
+        ("port=9 --canary canary", "no worker of api@canary can fully apply port without a restart"),
+        ("port=9 level=3 --canary canary --force", "no worker of api@canary can fully apply port without a restart"),
         ("rate=9 --canary canary,fixed", "no worker of api@fixed can apply rate"),
         ("typo=9 --canary canary --force", "no worker of api@canary can apply typo"),
     ],

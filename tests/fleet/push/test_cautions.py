@@ -86,6 +86,7 @@ def test_a_temporary_value_an_unset_and_a_rollback_erase_nothing(ann, live):
     [
         "password@-",
         "password=null",
+        r'password:="\n"',
         "api_key:=null",
         "password= --dry-run",
         "password= --canary edge --bake 1s",
@@ -107,6 +108,11 @@ def test_a_strict_apply_changes_no_scope(ann, live, tmp_path, section, options):
     (tmp_path / "fleet.yaml").write_text(f"_all: {{rate: 2}}\napp: {section}")
     assert "--force" in ann.type("apply", "fleet.yaml", "--strict", *options, exit_code=1)
     assert live.current == before
+
+
+def test_a_temporary_value_does_not_hide_the_secret_below_it(ann):
+    ann.type("push", "app", "password=", "--for", "1h")
+    assert "erases it" in ann.type("push", "app", "password=", "--strict", exit_code=1)
 
 
 def test_force_overrides_strict(ann, live, tmp_path):
