@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from tars_settings.protocol.crypto import FleetKey, Signer
 
 PREFIX = "TARS_SETTINGS_"
-NAMES = ("BROKER", "FLEET_KEY", "ROOT_ID", "WRITER_KEY", "INSTANCE", "GROUPS", "STATE_DIR", "PREFIX", "FOLLOW")
+NAMES = (
+    *("BROKER", "FLEET_KEY", "ROOT_ID", "WRITER_KEY"),
+    *("INSTANCE", "DEPLOYMENT", "GROUPS", "STATE_DIR", "PREFIX", "FOLLOW"),
+)
 """The environment variables that every process reads, without their prefix."""
 DEFAULT_TOPIC_PREFIX = "system/config"
 ENVIRONMENT_FILE = "operator.env"
@@ -54,6 +57,8 @@ class FleetConfig:
     """The groups that this process belongs to, such as its site. Later groups take precedence."""
     may_follow: bool = True
     """Whether workers receive live updates. If false, they keep their cached values."""
+    deployment: str = ""
+    """The set of disposable hosts that this one belongs to, if any. Its scope replaces that of `instance`."""
 
     @staticmethod
     @without_locals
@@ -98,7 +103,7 @@ class FleetConfig:
 
     def scopes_of(self, service: str) -> tuple[str, ...]:
         """Return the scopes that apply to a worker in this process, lowest precedence first."""
-        return scopes_above(f"{service}@{self.instance}", self.groups)
+        return scopes_above(f"{service}@{self.deployment or self.instance}", self.groups)
 
 
 @dataclass(frozen=True)
@@ -130,8 +135,11 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
     variables = _merge_variables(dotenv_variables, os.environ if environ is None else environ)
     state_dir = Path(os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
     instance = variables.get("INSTANCE") or default_instance(state_dir)
-    if not is_name(instance):
-        raise ConfigurationError(f"{PREFIX}INSTANCE is not a valid name: use a-z, 0-9, _ and -, starting with a letter")
+    for name in ("INSTANCE", "DEPLOYMENT"):
+        if not is_name(variables.get(name, instance)):
+            raise ConfigurationError(
+                f"{PREFIX}{name} is not a valid name: use a-z, 0-9, _ and -, starting with a letter"
+            )
     prefix = variables.get("PREFIX") or DEFAULT_TOPIC_PREFIX
     if not _TOPIC_PREFIX.fullmatch(prefix):
         raise ConfigurationError(f"{PREFIX}PREFIX is not a valid topic: expected a prefix such as system/config")
@@ -155,6 +163,7 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
         prefix=prefix,
         groups=_parse_groups(variables.get("GROUPS", "")),
         may_follow=_parse_bool("FOLLOW", variables.get("FOLLOW", "yes")),
+        deployment=variables.get("DEPLOYMENT", ""),
     )
 
 

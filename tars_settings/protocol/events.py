@@ -42,6 +42,8 @@ class Received(Event, frozen=True):
     topic: str
     payload: bytes
     retained: bool = False
+    expiry_s: int = 0
+    """How much longer the broker keeps the message, or 0 if it does not say."""
 
 
 class OtherReceived(Event, frozen=True):
@@ -114,6 +116,8 @@ class Publish(Struct, frozen=True):
     topic: str
     payload: bytes
     retain: bool = True
+    expiry_s: int = 0
+    """When an MQTT 5 broker deletes the retained message, or 0 for never."""
 
 
 class Save(Struct, frozen=True):

@@ -48,5 +48,8 @@ def test_a_denied_topic_is_a_problem_until_a_later_subscription_succeeds(monkeyp
 def test_messages_keep_their_order_and_flags_and_a_denied_one_is_a_problem():
     session = Subscriptions(connection := Mock(denied={"b": "quota"}))
     session.publish([Publish("b", b"1"), Publish("a", b"2", retain=False)])
-    assert connection.publish.mock_calls == [call("b", b"1", retain=True), call("a", b"2", retain=False)]
+    assert connection.publish.mock_calls == [
+        call("b", b"1", retain=True, expiry_s=0),
+        call("a", b"2", retain=False, expiry_s=0),
+    ]
     assert session.problems() == ["the broker does not accept messages on b: quota"]

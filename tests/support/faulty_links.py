@@ -71,7 +71,7 @@ class FaultyLink(InMemoryConnection):
         if not self.is_cut:
             super().subscribe(topics, skip_own=skip_own)
 
-    def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
+    def publish(self, topic: str, payload: bytes, *, retain: bool = True, expiry_s: int = 0) -> None:
         if topic.startswith(QUERIES) or TOPICS.parse_journal(topic):
             if not self.requests_until_cut:
                 self.cut()
@@ -80,7 +80,7 @@ class FaultyLink(InMemoryConnection):
             return
         if topic.startswith(RESPONSES):
             self.responses += 1
-        super().publish(topic, payload, retain=retain)
+        super().publish(topic, payload, retain=retain, expiry_s=expiry_s)
 
     def close(self) -> None:
         if self.is_cut:

@@ -21,6 +21,7 @@ from tars_settings.fleet.snapshot import (
     Worker,
     is_same,
     mask_secrets,
+    speaks_for,
 )
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, sets_value_at
@@ -354,12 +355,14 @@ def _is_stopped_worker(snapshot: FleetSnapshot, scope: str) -> bool:
 
 def _other_process_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
     """Yield a warning if further processes share the name of a queried worker, and may not hold its values."""
-    others = [it for it in snapshot.workers(scope) if it.is_online and it.name != scope]
+    online = [it for it in snapshot.workers(scope) if it.is_online]
+    queried = next((it.name for it in online if speaks_for(it, scope)), scope)
+    others = [it for it in online if it.name != queried]
     if others and _is_worker(snapshot, scope):
         keys = [setting.info.key for setting in settings if setting.outliers]
         if keys:
             names = _list_names(snapshot, scope, others)
-            yield f"Only {scope} was queried. {names} may hold another {list_names(keys, MAX_NAMES)}."
+            yield f"Only {queried} was queried. {names} may hold another {list_names(keys, MAX_NAMES)}."
 
 
 def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
@@ -419,7 +422,7 @@ def _describe_local(snapshot: FleetSnapshot, scope: str, setting: Setting) -> st
 def _advise_query(snapshot: FleetSnapshot, scope: str, local: Outliers) -> str:
     """Name the workers to query for their local values. The name of an additional process is not a scope."""
     additional = {worker.name for worker in snapshot.workers(scope) if worker.process != worker.instance}
-    names = tuple(name for name in local.workers if name not in additional)
+    names = tuple(dict.fromkeys(name.partition("~")[0] for name in local.workers if name not in additional))
     if not names:
         return f"Additional processes cannot be queried: {_list_workers(local)}."
     count = local.count - (len(local.workers) - len(names))
@@ -504,7 +507,7 @@ def _is_default_unknown(snapshot: FleetSnapshot, scope: str, setting: Setting) -
 
 
 def _is_worker(snapshot: FleetSnapshot, scope: str) -> bool:
-    return any(worker.name == scope for worker in snapshot.workers(scope))
+    return any(speaks_for(worker, scope) for worker in snapshot.workers(scope))
 
 
 def _share(count: int, setting: Setting) -> str:

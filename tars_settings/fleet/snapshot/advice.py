@@ -8,7 +8,7 @@ from typing import NamedTuple
 from tars_settings.errors import PushError
 from tars_settings.fleet.snapshot.notes import Note, NoteKind
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
+from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit, is_pod
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.status import is_frozen
 
@@ -55,7 +55,8 @@ def advise(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> Iterator[Advic
 
 def _describe_remedy(note: Note, worker: Worker) -> str:
     if is_frozen(worker.status):
-        return "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
+        text = "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
+        return f"{text}. {_IF_RETIRED}" if is_pod(worker) else text  # A frozen pod does not report its exit.
     if has_reported_exit(worker):  # Its only possible problem is the exception that ended it.
         return f"Check its log. If a push caused the crash, roll that back. Then start it. {_IF_RETIRED}"
     if not worker.is_online:  # No push can change its last status.

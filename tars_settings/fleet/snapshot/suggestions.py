@@ -39,7 +39,7 @@ def _list_groups_and_hosts(service: str, workers: Iterable[Worker]) -> str:
     for worker in workers:
         if worker.service == service:
             groups.update(worker.status.groups)
-            hosts.add(worker.instance)
+            hosts.add(worker.process.partition("~")[0])
     text = ""
     for kind, names in (("Groups", groups), ("Hosts", hosts)):
         if names:

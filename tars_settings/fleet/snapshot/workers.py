@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.names import is_name, scopes_above
-from tars_settings.protocol.status import Status, is_frozen
+from tars_settings.protocol.status import PLACEHOLDER_SUFFIX, Status, is_frozen
 
 
 class Worker(Struct, frozen=True, order=True, dict=True):
@@ -33,12 +33,12 @@ class Worker(Struct, frozen=True, order=True, dict=True):
     @property
     def instance(self) -> str:
         """The name that all processes of the service on the worker's host share."""
-        return self.process.partition("~")[0]
+        return "~".join(self.process.split("~")[: 2 if is_pod(self) else 1])
 
     @cached_property
     def scopes(self) -> tuple[str, ...]:
         """The scopes that apply to this worker, in ascending precedence."""
-        return scopes_above(f"{self.service}@{self.instance}", filter(is_name, self.status.groups))
+        return scopes_above(self.name.partition("~")[0], filter(is_name, self.status.groups))
 
     @property
     def group_scopes(self) -> tuple[str, ...]:
@@ -52,6 +52,21 @@ class Worker(Struct, frozen=True, order=True, dict=True):
     def belongs_to(self, scope: str) -> bool:
         """Return whether a scope applies to this worker."""
         return scope in self.scopes
+
+
+def is_pod(worker: Worker) -> bool:
+    """Return whether a worker is named `<deployment>~<pod>`."""
+    return worker.process.partition("~")[2][:1].isalpha()
+
+
+def is_placeholder(worker: Worker) -> bool:
+    """Return whether a worker stands for a deployment that has no pod online."""
+    return worker.process.endswith(PLACEHOLDER_SUFFIX)
+
+
+def speaks_for(worker: Worker, scope: str) -> bool:
+    """Return whether a worker is the one that a scope names, or part of the deployment that it names."""
+    return worker.name == scope or ((is_pod(worker) or is_placeholder(worker)) and worker.scopes[-1] == scope)
 
 
 def has_reported_exit(worker: Worker) -> bool:

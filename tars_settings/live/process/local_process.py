@@ -1,15 +1,18 @@
 """This process as a member of its service: its name on the host, and how it ends."""
 
 import threading
-from secrets import token_hex
+from contextlib import suppress
+from secrets import token_bytes, token_hex
 
 from tars_settings.config import FleetConfig, record_host
 from tars_settings.connection.runtime import Runtime
+from tars_settings.errors import StorageError
 from tars_settings.live.process.crash_detection import CrashLoop, find_crash
 from tars_settings.live.process.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, combine, plan_exit
 from tars_settings.live.process.succession import Succession
 from tars_settings.protocol.names import Topics
 from tars_settings.settings.stored_values import open_last_known_good
+from tars_settings.storage.private_files import private_directory
 from tars_settings.storage.process_number import ProcessNumber, Record, claim_process_number
 
 
@@ -122,10 +125,22 @@ class LocalProcess:
         self._number = number
         self._succession = Succession(number, self._runtime.clock.monotonic())
         record_host(config.state_dir, config.instance, sync=sync)
-        process = config.instance if self.is_first else f"{config.instance}~{self.number}"
+        host = f"{config.deployment}~{_name_pod(config)}" if config.deployment else config.instance
+        process = host if self.is_first else f"{host}~{self.number}"
         topics = Topics(config.prefix)
         self.name = f"{self._service}@{process}"
         self.status_topic = topics.status(self._service, process)
         self.query_topic = topics.question(self._service, process)
         # This imports diskcache. On the client's thread, the import would delay a process that is about to fork.
         self.last_known_good = open_last_known_good(config, self._service, self.status_topic, sync=sync)
+
+
+def _name_pod(config: FleetConfig) -> str:
+    """Return a pod's own name. Some platforms call every host `localhost`, so its processes agree on a random one."""
+    if config.instance == "localhost":
+        with suppress(OSError, StorageError), open(private_directory(config.state_dir) / "pod.id", "ab+") as file:
+            if not file.tell():
+                file.write(token_bytes(4))  # If several processes append, the first one wins.
+            file.seek(0)
+            return f"host-{file.read(4).hex()}"
+    return config.instance

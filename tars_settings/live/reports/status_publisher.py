@@ -11,7 +11,7 @@ from tars_settings.live.binding import Binding
 from tars_settings.live.reports.status_readback import Found, ReadBack, SchemaUploads
 from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.events import Connected, Event, Now, Publish, PublishDenied, Received
-from tars_settings.protocol.status import Status, encode_status, parse_status
+from tars_settings.protocol.status import Status, encode_status, parse_status, pod_lifetime_s
 
 MAX_CLOCK_JUMP_S = 60.0
 """A larger clock jump triggers a new status: operators treat a worker as offline once its status is 25 minutes old."""
@@ -24,9 +24,10 @@ _log = GuardedLogger()
 class StatusPublisher:
     """Keeps one status topic up to date. It belongs to the client's thread."""
 
-    def __init__(self, client: Client, topic: str) -> None:
+    def __init__(self, client: Client, topic: str, *, is_pod: bool = False) -> None:
         self._client = client
         self._topic = topic
+        self._is_pod = is_pod
         self.published: Status | None = None
         """The latest status that was published."""
         self.is_due = True
@@ -119,7 +120,8 @@ class StatusPublisher:
 
     def to_message(self, status: Status, *, retain: bool = True) -> Publish:
         """Return the encrypted message for a status."""
-        return Publish(self._topic, self._client.peer.store.cipher.encrypt(self._topic, encode_status(status)), retain)
+        payload = self._client.peer.store.cipher.encrypt(self._topic, encode_status(status))
+        return Publish(self._topic, payload, retain, pod_lifetime_s(status) if self._is_pod else 0)
 
     def _check_status(self, now_s: float) -> None:
         """Request the retained status from the broker if a read-back is due (H9)."""

@@ -59,11 +59,11 @@ def race(monkeypatch: pytest.MonkeyPatch, first: Callable[[], Any], second: Call
     """Hold the signed journal of *second* back until *first* has returned. Neither push knows the other."""
     publish, results = InMemoryConnection.publish, list[PushResult]()
 
-    def hold(self: InMemoryConnection, topic: str, payload: bytes, *, retain: bool = True) -> None:
+    def hold(self: InMemoryConnection, topic: str, payload: bytes, *, retain: bool = True, expiry_s: int = 0) -> None:
         if "/app/" in topic and "/_" not in topic:
             monkeypatch.setattr(InMemoryConnection, "publish", publish)
             results.append(first())
-        publish(self, topic, payload, retain=retain)
+        publish(self, topic, payload, retain=retain, expiry_s=expiry_s)
 
     monkeypatch.setattr(InMemoryConnection, "publish", hold)
     last = second()

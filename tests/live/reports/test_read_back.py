@@ -62,7 +62,7 @@ def start(
             super().__init__(address, client_id, will)
             self.will, self.is_broken = will, False
 
-        def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
+        def publish(self, topic: str, payload: bytes, *, retain: bool = True, expiry_s: int = 0) -> None:
             if topic == TOPIC:
                 link.will = self.will.payload
                 link.traffic.append("sent")
@@ -72,7 +72,7 @@ def start(
                     self.is_broken = True
                 if link.unstored:
                     link.unstored, retain = link.unstored - 1, False
-            super().publish(topic, payload, retain=retain)
+            super().publish(topic, payload, retain=retain, expiry_s=expiry_s)
 
         def subscribe(self, topics: Sequence[str], *, skip_own: bool = False) -> None:
             link.traffic += ["subscribed"] * (TOPIC in topics)

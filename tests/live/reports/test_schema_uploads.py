@@ -53,10 +53,10 @@ def link() -> Link:
 @pytest.fixture
 def start(fleet: BrokerFleet, link: Link, set_runtime: SetRuntime, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     class Tapped(Connection):
-        def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
+        def publish(self, topic: str, payload: bytes, *, retain: bool = True, expiry_s: int = 0) -> None:
             link.schemas += "/_schema/" in topic
             link.statuses += "/_status/" in topic
-            super().publish(topic, payload, retain=retain)
+            super().publish(topic, payload, retain=retain, expiry_s=expiry_s)
 
         def poll(self, timeout_s: float) -> list[Event]:
             if link.must_drop:
