@@ -26,6 +26,7 @@ from tars_settings.protocol.merge import Assignment, effective, look_up, whole_k
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.status import Refusal
+from tars_settings.protocol.worker_name import WorkerName
 from tars_settings.schema.defaults import merge_with_default
 from tars_settings.schema.model import Schema, SettingInfo
 from tars_settings.schema.parsing import write_text
@@ -203,15 +204,8 @@ def search_workers(workers: Iterable[WorkerAnswer], text: str, limit: int) -> Wo
         if has_words((worker.name, *worker.groups, worker.state, worker.release, *worker.problems), text):
             found.append(worker)
     if text:  # An exact name goes first. Otherwise `pi-2` could be lost among `pi-20` to `pi-2999`.
-        found.sort(key=lambda worker: _instance_name(worker) != text.strip())
+        found.sort(key=lambda worker: WorkerName.parse(worker.name).scope_name != text.strip())
     return WorkersAnswer(total=len(found), workers=found[:limit])
-
-
-def _instance_name(worker: WorkerAnswer) -> str:
-    """Return `pi-2` for the worker `stt@pi-2`, and for its process `stt@pi-2~1`."""
-    scope, _, _ = worker.name.partition("~")
-    _, _, instance = scope.partition("@")
-    return instance
 
 
 def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:

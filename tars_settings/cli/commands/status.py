@@ -39,6 +39,7 @@ from tars_settings.fleet.snapshot import (
     advise,
     describe_problems,
     format_example,
+    format_worker,
     identify_problems,
 )
 from tars_settings.protocol.names import ALL, service_of
@@ -135,9 +136,10 @@ def _format_workers(
 def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Forgotten]:
     """Return a snapshot of the part of the fleet around *focus*, the problems of that part, and what was removed."""
     with tars_settings.Fleet().focused(focus) as fleet:
-        snapshot = fleet.require_snapshot(service)
         if not forget:
-            return snapshot, list(fleet.problems), Forgotten()
+            return fleet.require_snapshot(service), list(fleet.problems), Forgotten()
+        if service not in map(service_of, fleet.keys.missing_workers()):  # The broker may have lost a whole service.
+            fleet.require_snapshot(service)
         removal = _forget(fleet, service)
         return fleet.snapshot(), [*fleet.problems, *removal.problems], removal
 
@@ -167,12 +169,12 @@ def _forget(fleet: Fleet, service: str) -> Forgotten:
     removed, failed = [], []
     for worker, verdict in verdicts.items():
         if not verdict.is_removed:
-            names[verdict].append(worker.name)
+            names[verdict].append(format_worker(worker.name))
         elif worker.name not in listed:
-            names[verdict].append(worker.name)
+            names[verdict].append(format_worker(worker.name))
             removed.append(worker.name)
         elif listed[worker.name] == worker:
-            failed.append(worker.name)
+            failed.append(format_worker(worker.name))
         else:
             names[Verdict.RESPONSIVE].append(worker.name)
     lines = [text.format(names=list_names(names[it], MAX_NAMES)) for it, text in VERDICTS.items() if names[it]]
@@ -234,7 +236,7 @@ def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
             notes.insert(0, Span(since, "dim"))
         else:
             state = Span(f"{state.text} {since}")
-    return ((worker["worker"], state, note) for note in notes or [Span("")])
+    return ((format_worker(worker["worker"]), state, note) for note in notes or [Span("")])
 
 
 def _problem_rows(workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice]) -> list[tuple[str, Span, Span]]:

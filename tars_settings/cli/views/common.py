@@ -13,7 +13,7 @@ from tars_settings.fleet.admin import Replacement
 from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
 from tars_settings.fleet.push import Changes
-from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value, format_worker
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet
@@ -67,20 +67,20 @@ def group_notes(
         if worker_names and others and (members := worker_names.describe_members(names)):
             rows.append((members, *shared))
             continue
-        rows.append((first, *shared))
+        rows.append((format_worker(first), *shared))
         if len(names) > MAX_IDENTICAL_NOTES:
             rows.append((Span(f"and {len(others)} more", "dim"), *("" for _ in shared[1:]), SAME_NOTE))
         elif is_terminal() and len(shared[-1].text) > MAX_REPEATED_LENGTH:
-            rows += [(name, *shared[:-1], SAME_NOTE) for name in others]
+            rows += [(format_worker(name), *shared[:-1], SAME_NOTE) for name in others]
         else:
-            rows += [(name, *shared) for name in others]
+            rows += [(format_worker(name), *shared) for name in others]
     return rows
 
 
 def name_workers(worker_names: WorkerNames, names: Collection[str], limit: int) -> str:
     """Return up to *limit* workers by name, and more by group, such as `23 workers in lyon`."""
     if len(names) <= limit:
-        return ", ".join(sorted(names))
+        return ", ".join(map(format_worker, sorted(names)))
     subject = worker_names.describe(names)
     if subject.is_by_group:
         return f"{subject.detail} in {subject.text}"

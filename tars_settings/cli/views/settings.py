@@ -19,6 +19,7 @@ from tars_settings.fleet.snapshot import (
     Override,
     Setting,
     Worker,
+    format_worker,
     is_same,
     mask_secrets,
     speaks_for,
@@ -26,6 +27,7 @@ from tars_settings.fleet.snapshot import (
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, sets_value_at
 from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.worker_name import WorkerName
 from tars_settings.text import list_names, plural
 
 MAX_NAMES = 5
@@ -118,7 +120,7 @@ def _format_local_origin(setting: Setting) -> str:
 
 
 def _summarize(outliers: Outliers) -> str:
-    who = outliers.workers[0] if outliers.count == 1 else plural(outliers.count, "worker")
+    who = format_worker(outliers.workers[0]) if outliers.count == 1 else plural(outliers.count, "worker")
     if outliers.reason == "undefined" and outliers.sources:
         return f"see {', '.join(outliers.sources)} for {who}"
     return f"{_SUMMARIES[outliers.reason]} on {who}"
@@ -415,14 +417,14 @@ def _describe_local(snapshot: FleetSnapshot, scope: str, setting: Setting) -> st
     text += f", and the fleet has {shown}."
     local = _find_outliers(setting, "local")
     if local and not _is_worker(snapshot, scope):
-        text += f" {_advise_query(snapshot, scope, local)}"
+        text += f" {_advise_query(local)}"
     return text
 
 
-def _advise_query(snapshot: FleetSnapshot, scope: str, local: Outliers) -> str:
+def _advise_query(local: Outliers) -> str:
     """Name the workers to query for their local values. The name of an additional process is not a scope."""
-    additional = {worker.name for worker in snapshot.workers(scope) if worker.process != worker.instance}
-    names = tuple(dict.fromkeys(name.partition("~")[0] for name in local.workers if name not in additional))
+    parsed = map(WorkerName.parse, local.workers)
+    names = tuple(dict.fromkeys(name.scope for name in parsed if not name.is_additional))
     if not names:
         return f"Additional processes cannot be queried: {_list_workers(local)}."
     count = local.count - (len(local.workers) - len(names))
@@ -488,7 +490,7 @@ def _list_names(snapshot: FleetSnapshot, scope: str, workers: Sequence[Worker]) 
 
 
 def _list_workers(outliers: Outliers) -> str:
-    names = outliers.workers[:MAX_NAMES]
+    names = list(map(format_worker, outliers.workers[:MAX_NAMES]))
     more = f" and {outliers.count - len(names):,} more" if outliers.count > len(names) else ""
     return ", ".join(names) + more
 

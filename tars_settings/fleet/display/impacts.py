@@ -21,6 +21,7 @@ from tars_settings.fleet.snapshot.notes import PROBLEMS, Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import look_up, merge
+from tars_settings.protocol.worker_name import WorkerName
 from tars_settings.text import plural
 
 MAX_VALUE_LENGTH = 40
@@ -257,7 +258,7 @@ def describe_notes(
     by_reason = defaultdict[WorkerEffect, list[WorkerEffect]](list)
     for note in notes:
         worker = workers.get(note.worker)
-        own_scope = note.worker.partition("~")[0]
+        own_scope = WorkerName.parse(note.worker).scope
         own_effects = _to_entry_effects(snapshot, scope, note, worker) or [_to_effect(snapshot, scope, note, worker)]
         for effect in own_effects:
             reason = effect._replace(workers=(), value="")

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot.workers import Worker, format_worker
 from tars_settings.text import list_names, plural
 
 MAX_NAMES = 3
@@ -47,7 +47,8 @@ class WorkerNames:
 
     def shorten(self, scope: str) -> str:
         """Return a group or worker without its service, unless there are several services."""
-        return (scope.partition("@")[2] or scope) if len(self._services) == 1 else scope
+        name = format_worker(scope)
+        return (name.partition("@")[2] or name) if len(self._services) == 1 else name
 
     def describe_group(self, scope: str, count: int, unconfirmed: int = 0) -> Subject:
         """Return the subject for *count* workers that are affected because they belong to this service or group."""
@@ -65,7 +66,7 @@ class WorkerNames:
         count = plural(len(distinct), "worker")
         is_many = len(distinct) > MAX_NAMES
         if len(distinct) == 1:
-            return Subject(ordered[0], is_plural=False)
+            return Subject(format_worker(ordered[0]), is_plural=False)
         if is_many and distinct == self._workers.keys():
             return Subject(f"all {count}", is_plural=True)
         if is_many and distinct == self._online:

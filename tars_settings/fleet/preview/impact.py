@@ -15,6 +15,7 @@ from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL
+from tars_settings.protocol.worker_name import WorkerName
 
 MAX_OVERRIDING_SCOPES = 3
 """If more scopes than this override a key, those of single workers share one `Caveat`, or else all do."""
@@ -162,4 +163,4 @@ def _are_many(causes: Sequence[Cause]) -> bool:
 
 def _is_own_scope(scope: str, workers: Sequence[str]) -> bool:
     """Return whether a scope is that of one worker, whose processes are *workers*."""
-    return all(name.partition("~")[0] == scope for name in workers)
+    return all(WorkerName.parse(name).scope == scope for name in workers)

@@ -13,7 +13,7 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.queries import MAX_ASKED, accepts_queries, can_receive_responses
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot.workers import Worker, format_worker
 from tars_settings.protocol.query import Answer
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import list_names
@@ -68,7 +68,7 @@ def require_recovery(
     names = []
     for worker in workers:
         if any(note.is_problem and (worker.instance, note.message) not in counted for note in snapshot.notes(worker)):
-            names.append(worker.name)
+            names.append(format_worker(worker.name))
     if names:
         subject = f"{list_names(names, MAX_NAMES)} {'has a problem' if len(names) == 1 else 'have problems'}"
         raise PushError(

@@ -8,7 +8,13 @@ from typing import NamedTuple
 from tars_settings.errors import PushError
 from tars_settings.fleet.snapshot.notes import Note, NoteKind
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit, is_pod
+from tars_settings.fleet.snapshot.workers import (
+    Worker,
+    format_forget_command,
+    has_reported_exit,
+    is_placeholder,
+    is_pod,
+)
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.status import is_frozen
 
@@ -18,13 +24,12 @@ ADVICE: dict[NoteKind, str] = {
     "late": (
         "If this persists, check that the broker's ACLs let it read the topics of its groups and its own name. "
         "Then check its log for a blocked validator or a connection error, and restart it. "
-        "If its host is gone, run `tars-settings status --forget`"
+        "If its host is gone, run `{forget}`"
     ),
     "hidden": "To apply a pushed value, remove the local one and restart the worker",
     "forged": "Once the broker is secured, restart the worker to reset the count",
 }
 """Templates by kind of note, for workers that are online."""
-_IF_RETIRED = "If it is retired, run `tars-settings status --forget`"
 
 
 class Advice(NamedTuple):
@@ -54,14 +59,18 @@ def advise(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> Iterator[Advic
 
 
 def _describe_remedy(note: Note, worker: Worker) -> str:
+    forget = format_forget_command([worker.service])
+    if_retired = f"If it is retired, run `{forget}`"
+    if is_placeholder(worker):
+        return f"Check the deployment's pods, their network and their logs. {if_retired}"
     if is_frozen(worker.status):
         text = "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
-        return f"{text}. {_IF_RETIRED}" if is_pod(worker) else text  # A frozen pod does not report its exit.
+        return f"{text}. {if_retired}" if is_pod(worker) else text  # A frozen pod does not report its exit.
     if has_reported_exit(worker):  # Its only possible problem is the exception that ended it.
-        return f"Check its log. If a push caused the crash, roll that back. Then start it. {_IF_RETIRED}"
+        return f"Check its log. If a push caused the crash, roll that back. Then start it. {if_retired}"
     if not worker.is_online:  # No push can change its last status.
-        return f"Check its host, network and log, and start it if it has stopped. {_IF_RETIRED}"
-    return ADVICE.get(note.kind, "").format(scope=note.scope)
+        return f"Check its host, network and log, and start it if it has stopped. {if_retired}"
+    return ADVICE.get(note.kind, "").format(scope=note.scope, forget=forget)
 
 
 def _is_only_rejection(note: Note, worker: Worker) -> bool:

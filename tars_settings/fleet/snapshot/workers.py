@@ -6,8 +6,9 @@ from functools import cached_property
 from msgspec import Struct
 
 from tars_settings.protocol.journal import Journal
-from tars_settings.protocol.names import is_name, scopes_above
-from tars_settings.protocol.status import PLACEHOLDER_SUFFIX, Status, is_frozen
+from tars_settings.protocol.names import is_name, scopes_above, service_of
+from tars_settings.protocol.status import Status, is_frozen
+from tars_settings.protocol.worker_name import WorkerName
 
 
 class Worker(Struct, frozen=True, order=True, dict=True):
@@ -15,7 +16,7 @@ class Worker(Struct, frozen=True, order=True, dict=True):
 
     service: str
     process: str
-    """The instance name. Additional processes of a service on one host are `<instance>~2`, `~3` and so on."""
+    """The instance name, or `<deployment>~<pod>`. Additional processes on one host end in `~2`, `~3` and so on."""
     status: Status
     is_silent: bool = False
     """Whether the worker counts as offline only because its status is stale. It may still respond."""
@@ -33,12 +34,16 @@ class Worker(Struct, frozen=True, order=True, dict=True):
     @property
     def instance(self) -> str:
         """The name that all processes of the service on the worker's host share."""
-        return "~".join(self.process.split("~")[: 2 if is_pod(self) else 1])
+        return self._parsed_name.instance
+
+    @cached_property
+    def _parsed_name(self) -> WorkerName:
+        return WorkerName.parse(self.name)
 
     @cached_property
     def scopes(self) -> tuple[str, ...]:
         """The scopes that apply to this worker, in ascending precedence."""
-        return scopes_above(self.name.partition("~")[0], filter(is_name, self.status.groups))
+        return scopes_above(self._parsed_name.scope, filter(is_name, self.status.groups))
 
     @property
     def group_scopes(self) -> tuple[str, ...]:
@@ -55,18 +60,31 @@ class Worker(Struct, frozen=True, order=True, dict=True):
 
 
 def is_pod(worker: Worker) -> bool:
-    """Return whether a worker is named `<deployment>~<pod>`."""
-    return worker.process.partition("~")[2][:1].isalpha()
+    """Return whether a worker runs on a host of a deployment."""
+    return worker._parsed_name.is_pod
 
 
 def is_placeholder(worker: Worker) -> bool:
     """Return whether a worker stands for a deployment that has no pod online."""
-    return worker.process.endswith(PLACEHOLDER_SUFFIX)
+    return worker._parsed_name.is_placeholder
 
 
 def speaks_for(worker: Worker, scope: str) -> bool:
     """Return whether a worker is the one that a scope names, or part of the deployment that it names."""
-    return worker.name == scope or ((is_pod(worker) or is_placeholder(worker)) and worker.scopes[-1] == scope)
+    name = worker._parsed_name
+    return name.scope == scope if name.deployment else worker.name == scope
+
+
+def format_worker(name: str) -> str:
+    """Return a worker's full name as people read it. That differs only for a placeholder."""
+    parsed = WorkerName.parse(name)
+    return f"{parsed.scope} (no pod online)" if parsed.is_placeholder else name
+
+
+def format_forget_command(scopes: Iterable[str]) -> str:
+    """Return the command that removes the retired workers of these scopes, and keeps the alarms of other services."""
+    services = set(map(service_of, scopes))
+    return f"tars-settings status {services.pop() if len(services) == 1 else 'SERVICE'} --forget"
 
 
 def has_reported_exit(worker: Worker) -> bool:

@@ -11,6 +11,7 @@ from tars_settings.live.process.crash_detection import CrashLoop, find_crash
 from tars_settings.live.process.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, combine, plan_exit
 from tars_settings.live.process.succession import Succession
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.worker_name import WorkerName
 from tars_settings.settings.stored_values import open_last_known_good
 from tars_settings.storage.private_files import private_directory
 from tars_settings.storage.process_number import ProcessNumber, Record, claim_process_number
@@ -125,12 +126,12 @@ class LocalProcess:
         self._number = number
         self._succession = Succession(number, self._runtime.clock.monotonic())
         record_host(config.state_dir, config.instance, sync=sync)
-        host = f"{config.deployment}~{_name_pod(config)}" if config.deployment else config.instance
-        process = host if self.is_first else f"{host}~{self.number}"
+        host = _name_pod(config) if config.deployment else config.instance
+        name = WorkerName(self._service, config.deployment, host, self.number)
         topics = Topics(config.prefix)
-        self.name = f"{self._service}@{process}"
-        self.status_topic = topics.status(self._service, process)
-        self.query_topic = topics.question(self._service, process)
+        self.name = str(name)
+        self.status_topic = topics.status(self._service, name.process)
+        self.query_topic = topics.question(self._service, name.process)
         # This imports diskcache. On the client's thread, the import would delay a process that is about to fork.
         self.last_known_good = open_last_known_good(config, self._service, self.status_topic, sync=sync)
 

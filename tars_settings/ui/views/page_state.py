@@ -13,7 +13,7 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import ACTIVE_STATES
 from tars_settings.fleet.push import parse_edits
 from tars_settings.fleet.rollout import StageWork
-from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, mask_secrets, masked_settings
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, is_placeholder, mask_secrets, masked_settings
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import ALL, keys_above, service_of
 from tars_settings.protocol.status import is_frozen
@@ -217,6 +217,8 @@ def _describe_unconfirmed(snapshot: FleetSnapshot, scope: str) -> str:
         cause = "is frozen by TARS_SETTINGS_FOLLOW"
     elif any(worker.is_online for worker in workers):
         cause = "has not reported its values"
+    elif any(map(is_placeholder, workers)):
+        cause = "has no pod online"
     else:
         cause = "is offline"
     return f"Unconfirmed: {scope} {cause}. The fields show the fleet's values, and the worker may hold other values."

@@ -179,7 +179,7 @@ def push_from_a_fast_clock(scene: Scene) -> Steps:
     scene.push("volume=2")
 
 
-@row("fleet", "s in the future", "run `tars-settings status --forget`", command="doctor", exit_code=3)
+@row("fleet", "s in the future", "run `tars-settings status stt-worker --forget`", command="doctor", exit_code=3)
 def stopped_worker_with_a_fast_clock(scene: Scene) -> Steps:
     scene.set_clock(SkewedClock(YEAR_S))
     scene.stop(scene.join())

@@ -16,6 +16,7 @@ from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, SttSettings, invent_worker, read_status
 from tests.support.runtimes import SetRuntime, SkewedClock
 from tests.support.waiting import wait_until
+from tests.support.worker_mishaps import stop_completely
 
 Join = Callable[..., Any]
 
@@ -80,3 +81,14 @@ def test_a_deletion_that_the_broker_drops_is_not_called_a_removal(
     result = ann.read("status", "--forget", exit_code=1)
     assert result["forgotten"] == []
     assert "still has the status of stt-worker@attic" in result["problems"][0]
+
+
+def test_the_hint_for_a_missing_worker_works_if_the_broker_has_lost_its_whole_service(ann, join, broker, tmp_path):
+    for name in ("ben", "eve"):
+        ann.type("keys", "add", name, Person(name, tmp_path, ann.fleet).read("keys", "new")["public_key"])
+    stop_completely(join("attic"))
+    wait_until(lambda: "offline" in ann.type("status"))
+    broker.forget(*broker.retained("system/config/stt-worker/#"))
+    assert "`tars-settings status stt-worker --forget`" in ann.run("keys", "remove", "ben").output
+    ann.type("status", "stt-worker", "--forget")
+    assert "--forget" not in ann.type("keys", "remove", "eve")

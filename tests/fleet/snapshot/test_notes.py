@@ -94,7 +94,7 @@ def test_a_rollback_is_advised_only_if_it_ends_the_rejection(tars_fleet: InMemor
 def test_the_remedy_depends_on_whether_a_push_can_reach_the_worker(tars_fleet: InMemoryFleet, healthy: Status) -> None:
     cases: list[tuple[dict[str, Any], str]] = [
         ({"hidden": ("rate",)}, "remove the local one and restart the worker"),
-        ({"state": "offline", "refused": (Refusal("api", 2, "burst"),)}, "run `tars-settings status --forget`"),
+        ({"state": "offline", "refused": (Refusal("api", 2, "burst"),)}, "run `tars-settings status api --forget`"),
         ({"state": "offline", "problems": (FROZEN_MESSAGE,)}, "from its environment and restart it"),
     ]
     for changes, ending in cases:

@@ -1,7 +1,7 @@
 /** Routing by URL fragment: none shows the overview, `#gateway` a service, and `#gateway/poll_s` one of its settings. */
 
 import { h } from "./dom.js";
-import { digits, MAX_NAMES, shortName } from "./text.js";
+import { digits, MAX_NAMES, scopeOf, shortName } from "./text.js";
 
 /** The route of the "Change history" view. It is not a valid service name. */
 export const LOG = "_changes";
@@ -36,7 +36,7 @@ export const linkTo = (scope, key, text = key) =>
 /** Render links to workers, or to one setting on each. A long list is truncated. */
 export function linkWorkers(names, scope, { key = "", total = names.length } = {}) {
   const some = total > MAX_NAMES ? names.slice(0, MAX_NAMES - 1) : names;
-  const links = some.map((name) => linkTo(name.split("~")[0], key, shortName(name, scope)));
+  const links = some.map((name) => linkTo(scopeOf(name), key, shortName(name, scope)));
   return [links.map((link, i) => [i > 0 && ", ", link]), total > some.length && `, and ${digits(total - some.length)} more`];
 }
 

@@ -46,8 +46,15 @@ export const digits = (total) => number.format(total);
 /** Format a count with its noun: `1 worker`, `3,000 workers`. */
 export const count = (total, noun) => `${digits(total)} ${noun}${total === 1 ? "" : "s"}`;
 
-/** Return a worker's name without the service prefix, if that is the service of `scope`. */
-export const shortName = (worker, scope) => worker.replace(`${scope.split("@")[0]}@`, "");
+/** Return the narrowest scope of a worker: that of its host or deployment. */
+export const scopeOf = (worker) => worker.split("~")[0];
+
+/** Return a worker's name as people read it, without the service prefix if that is the service of `scope`. */
+export function shortName(worker, scope) {
+  const isPlaceholder = worker === `${scopeOf(worker)}~0`;
+  const name = isPlaceholder ? `${scopeOf(worker)} (no pod online)` : worker;
+  return name.replace(`${scope.split("@")[0]}@`, "");
+}
 
 /** Return whether two keys are equal or one contains the other, like `audio` and `audio.gain`. */
 export const overlap = (key, other) => `${key}.`.startsWith(`${other}.`) || `${other}.`.startsWith(`${key}.`);

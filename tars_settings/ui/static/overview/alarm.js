@@ -3,7 +3,7 @@
 import { h, quote } from "../common/dom.js";
 import { linkTo, linkWorkers, logAddress, OVERVIEW } from "../common/links.js";
 import { shorten } from "../common/lists.js";
-import { clockTime, count, digits, shortName } from "../common/text.js";
+import { clockTime, count, digits, scopeOf, shortName } from "../common/text.js";
 import { historyEntry } from "../history/entry.js";
 
 const SHORT_PROBLEMS = 3;
@@ -51,7 +51,7 @@ function changeList(problem, isOpen) {
  * @param {Problem} problem
  */
 function commonScope({ service, count: total, workers, group }) {
-  if (total === 1) return workers[0].split("~")[0];
+  if (total === 1) return scopeOf(workers[0]);
   return group?.affected === total ? group.scope : service;
 }
 

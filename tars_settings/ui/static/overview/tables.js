@@ -3,7 +3,7 @@
 import { h, quote } from "../common/dom.js";
 import { linkTo, searchAddress } from "../common/links.js";
 import { cut, isOpen, toggle } from "../common/lists.js";
-import { count, digits, listNames, shortName } from "../common/text.js";
+import { count, digits, listNames, scopeOf, shortName } from "../common/text.js";
 
 const SHORT_TABLE = 10;
 const MAX_VALUE_LENGTH = 24;
@@ -105,7 +105,7 @@ function briefTable(tables, title) {
 function health({ kind, name, scope, marks }, suffix = null) {
   const isWorker = kind === "worker";
   const mark = (health, worker) => worker && !isWorker
-    ? h("a", { class: `mark ${health}`, href: `#${worker.split("~")[0]}`, tabindex: -1, title: `${shortName(worker, worker)}: ${HEALTH[health]}` })
+    ? h("a", { class: `mark ${health}`, href: `#${scopeOf(worker)}`, tabindex: -1, title: `${shortName(worker, worker)}: ${HEALTH[health]}` })
     : h("span", { class: `mark ${health}` });
   const total = (/** @type {Marks} */ { health, workers }) => {
     const props = { class: isUnhealthy({ health }) ? "error" : "soft" };

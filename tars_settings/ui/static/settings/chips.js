@@ -2,7 +2,7 @@
 
 import { h, quote, time } from "../common/dom.js";
 import { linkTo } from "../common/links.js";
-import { count, digits, shortName, toLabel } from "../common/text.js";
+import { count, digits, scopeOf, shortName, toLabel } from "../common/text.js";
 
 /** The number of chips from the server that a closed row shows. */
 const MAX_CHIPS = 3;
@@ -53,7 +53,7 @@ function ownChips({ info, assignment, required }, source, scope, isRestartPendin
  * @param {Chip} fact
  */
 const links = ({ key, names, count: total }, scope) => [
-  names.map((name, i) => [i > 0 && ", ", linkTo(name.split("~")[0], key, shortName(name, scope))]),
+  names.map((name, i) => [i > 0 && ", ", linkTo(scopeOf(name), key, shortName(name, scope))]),
   total > names.length && ` and ${digits(total - names.length)} more`,
 ];
 

@@ -1,7 +1,7 @@
 /** The scope bar, which stays in view and selects the workers that the edits are for. */
 
 import { h } from "../common/dom.js";
-import { count, digits, shortName } from "../common/text.js";
+import { count, digits, scopeOf, shortName } from "../common/text.js";
 import { historyLink } from "../history/log.js";
 import { model, PAUSE_MS, pause, persist } from "../state/model.js";
 
@@ -49,7 +49,7 @@ export function scopeBar({ scope, targets: { groups, instances, changed, sizes, 
 /** Render the search field and its matches. Enter selects the exact match, or else the first one. */
 function workerSearch(service) {
   const { text, found } = lookup.service === service ? lookup : { text: "", found: null };
-  const scopes = [...new Set(found?.workers.map(({ name }) => name.split("~")[0]))];
+  const scopes = [...new Set(found?.workers.map(({ name }) => scopeOf(name)))];
   const close = () => find(service, "");
   const onkeydown = ({ key }) => {
     if (key !== "Enter" || !scopes.length) return;

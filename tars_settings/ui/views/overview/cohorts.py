@@ -14,6 +14,7 @@ from tars_settings.fleet.snapshot import (
     advise,
     has_reported_exit,
     identify_problems,
+    is_placeholder,
 )
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.status import is_frozen
@@ -47,7 +48,7 @@ class Cohort:
             return "healthy" if self.first.is_online else "stopped"
         if self.first.is_online or is_frozen(self.first.status) or has_reported_exit(self.first):
             return "problem"
-        return "lost"
+        return "problem" if is_placeholder(self.first) else "lost"  # A deployment's pods may also have crashed.
 
     @cached_property
     def problems(self) -> dict[str, Advice]:

@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple, get_args
 
 from msgspec import Struct
 
-from tars_settings.fleet.snapshot import FleetSnapshot, Obstacle, Worker, WorkerView
+from tars_settings.fleet.snapshot import FleetSnapshot, Obstacle, Worker, WorkerView, format_worker
 from tars_settings.protocol.names import is_name
 from tars_settings.ui.views.overview.cohorts import Cohort, Health, count_workers
 from tars_settings.ui.views.overview.values import Held, SettingColumn, Source, find_differing
@@ -183,7 +183,8 @@ def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
     rows: dict[_Label, _Members] = {}
     for cohort in cohorts:
         for worker in cohort.workers:
-            rows[_Label("worker", name=worker.process, scope=worker.scopes[-1])] = [(cohort, [worker])]
+            name = format_worker(worker.name).removeprefix(f"{worker.service}@")
+            rows[_Label("worker", name=name, scope=worker.scopes[-1])] = [(cohort, [worker])]
     return rows
 
 
