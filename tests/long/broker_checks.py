@@ -140,6 +140,24 @@ class WildcardChecks:
             result = fleet.push("stt-worker", {"vad_threshold": 7}, force=True)
         assert [refusal.worker for refusal in result.refused] == ["stt-worker@hall", "stt-worker@kitchen"]
 
+    def test_pods_share_a_scope_and_leave_only_a_placeholder(self, computers: Computers) -> None:
+        with patch.dict(os.environ, TARS_SETTINGS_DEPLOYMENT="web"):
+            first, second = computers.start_worker("a"), computers.start_worker("b")
+
+        def read_names() -> list[str]:
+            with computers.operate() as fleet:
+                return [worker.process for worker in fleet.workers()]
+
+        wait_until(lambda: read_names() == ["web~a", "web~b"])
+        with computers.operate() as fleet:
+            result = fleet.push("stt-worker@web", {"vad_threshold": 0.6})
+        assert result.applied == ("stt-worker@web~a", "stt-worker@web~b")
+        assert (first.current.vad_threshold, second.current.vad_threshold) == (0.6, 0.6)
+        first.close()
+        wait_until(lambda: read_names() == ["web~b"])
+        second.close()
+        wait_until(lambda: read_names() == ["web~0"])
+
 
 class LargeFleetChecks:
     def test_status_lists_every_worker(self, owner: Person) -> None:

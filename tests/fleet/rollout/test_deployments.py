@@ -1,70 +1,16 @@
-"""Pods leave no workers behind, and during a rollout each needs a replacement in its deployment (H10)."""
-
-from dataclasses import replace
+"""During a rollout, each canary pod that shuts down needs a replacement in its deployment (H10)."""
 
 import pytest
 
-from tars_settings import Live, Settings
-from tars_settings.config import resolve_config
-from tests.support.virtual_time import VirtualTime
-
-
-class App(Settings, service="app"):
-    rate: int = 1
-
-
-class Pods:
-    def __init__(self, fleet):
-        self._fleet = fleet
-        self.running = {}
-
-    def start(self, name, deployment="web"):
-        config = resolve_config({}, self._fleet.environment(name, ["canary"]))
-        self.running[name] = Live(App, config=replace(config, deployment=deployment)).start()
-        assert self.running[name].wait_until_ready(10)
-        self._fleet.settle()
-
-    def stop(self, name):
-        self.running.pop(name).close()
-        self._fleet.settle()
-
-    def crash(self, name):
-        self.running.pop(name).__exit__(ValueError, ValueError(), None)
-        self._fleet.settle()
-
-    def list_problems(self):
-        workers = self._fleet.workers("app")
-        return {it.process: any(note.is_problem for note in self._fleet.notes(it)) for it in workers}
+from tests.support.pods import pod_fleet
 
 
 @pytest.fixture
-def pods(tars_fleet):
-    clock = VirtualTime(tars_fleet.broker)
-    with clock.installed():
-        clock.skip_timeouts_of(tars_fleet)
-        pods = Pods(tars_fleet)
+def pods():
+    with pod_fleet() as pods:
         pods.start("a")
         pods.start("b")
         yield pods
-
-
-def test_pods_share_the_scope_of_their_deployment(tars_fleet, pods):
-    pods.start("c", "jobs")
-    assert tars_fleet.push("app@web", {"rate": 7}).applied == ("app@web~a", "app@web~b")
-    assert [live.current.rate for live in pods.running.values()] == [7, 7, 1]
-
-
-def test_only_a_placeholder_remains_after_the_last_pod(pods):
-    pods.stop("a")
-    assert pods.list_problems() == {"web~b": False}
-    pods.stop("b")
-    assert pods.list_problems() == {"web~0": False}
-
-
-def test_the_placeholder_has_a_problem_if_the_last_pod_has_crashed(pods):
-    pods.stop("a")
-    pods.crash("b")
-    assert pods.list_problems() == {"web~0": True, "web~b": True}
 
 
 @pytest.mark.parametrize(
@@ -77,17 +23,33 @@ def test_the_placeholder_has_a_problem_if_the_last_pod_has_crashed(pods):
         ("stop a, stop b, start c", False),
         ("stop a, start c jobs", False),
         ("crash a, start c", False),
+        ("kill a, start c", False),
+        ("abandon a, start c", False),
+        ("start c, crash c", False),
+        ("crash_at_startup c", False),
         ("stop a, start c, stop c, start d", False),
         ("stop a, start a, stop a, start c", False),
     ],
 )
-def test_each_canary_pod_may_be_replaced_once(tars_fleet, pods, steps, passes):
-    remaining = steps.split(", ")
+def test_each_canary_pod_may_be_replaced_once(pods, steps, passes):
+    assert pods.passes_canary(7, steps.split(", ")) == passes
 
-    def on_progress(progress):
-        while remaining and progress.bake_left_s is not None:
-            action, *arguments = remaining.pop(0).split()
-            getattr(pods, action)(*arguments)
 
-    result = tars_fleet.roll_out("app", {"rate": 7}, canary=["canary"], bake_s=0, force=True, on_progress=on_progress)
-    assert (not result.problems) == passes
+@pytest.mark.parametrize(
+    ("steps", "passes"),
+    [
+        ("stop a/2, abandon a", True),
+        ("abandon a/2, stop a", True),
+        ("abandon a/2, abandon a", False),
+        ("crash a/2, stop a", False),
+        ("stop a/2, kill a", False),
+    ],
+)
+def test_a_pool_may_be_replaced_if_one_process_confirms_its_exit_and_none_crashes(pods, steps, passes):
+    pods.start("a/2")
+    assert pods.passes_canary(7, [*steps.split(", "), "start c"]) == passes
+
+
+def test_a_crash_from_before_the_rollout_does_not_abort_it(pods):
+    pods.crash("a")
+    assert pods.passes_canary(7, [])

@@ -10,6 +10,7 @@ from playwright.sync_api import Page, expect
 from tars_settings.ui import create_app
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
+from tests.support.pods import pod_fleet
 from tests.support.web import serve_app
 from tests.ui.actions import (
     assert_accessible,
@@ -169,3 +170,16 @@ def test_no_health_is_shown_while_the_broker_is_unreachable(tab: Page, tmp_path:
             broker.start()
             expect(page.get_by_text("1 healthy")).to_be_visible()
         worker.kill()
+
+
+def test_a_placeholder_reads_as_a_deployment_with_no_pod_online(tab: Page) -> None:
+    with pod_fleet() as pods, serve_app(create_app(pods.fleet, lambda _: "ann")) as address:
+        pods.start("a")
+        pods.kill("a")
+        tab.goto(address)
+        expect(tab.get_by_label("Health")).to_contain_text("app@web (no pod online): its last pods have crashed")
+        expect(tab.locator("body")).not_to_contain_text("~0")
+        tab.get_by_label("Health").get_by_role("link", name="no pod online").click()
+        expect(tab.get_by_role("main")).to_contain_text("app@web has no pod online")
+        expect(tab.locator("body")).not_to_contain_text("~0")
+        tab.goto("about:blank")
