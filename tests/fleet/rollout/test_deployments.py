@@ -2,6 +2,10 @@
 
 import pytest
 
+from tars_settings.fleet.observer import Departure
+from tars_settings.fleet.rollout.monitor import Monitor
+from tars_settings.fleet.snapshot import Worker
+from tars_settings.protocol.status import Status
 from tests.support.pods import pod_fleet
 
 
@@ -53,3 +57,13 @@ def test_a_pool_may_be_replaced_if_one_process_confirms_its_exit_and_none_crashe
 def test_a_crash_from_before_the_rollout_does_not_abort_it(pods):
     pods.crash("a")
     assert pods.passes_canary(7, [])
+
+
+@pytest.mark.parametrize("has_applied", [True, False])
+def test_a_pod_may_be_replaced_only_after_it_has_applied_the_values(has_applied):
+    old, new = (Worker("app", f"web~{name}", Status("ready", run=name)) for name in "ab")
+    monitor = Monitor()
+    monitor.begin_stage("app@web", [old], now_s=0)
+    monitor.record_applied([old.name] if has_applied else [])
+    monitor.find_problems([new], [Departure(at_s=1, worker=old, is_clean=True)])
+    assert (not monitor.find_disconnected([new], until_s=2)) == has_applied

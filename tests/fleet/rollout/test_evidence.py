@@ -283,7 +283,7 @@ def test_the_advice_for_a_crashed_canary_allows_a_retry(tars_fleet, canary, othe
     with pytest.raises(PushError, match=f"{REFUSAL}. Run `tars-settings status`"):
         roll_out(tars_fleet)
     ann = Person("ann", tmp_path)
-    assert "tars-settings status app --forget" in " ".join(ann.run("status").output.split())
+    assert "tars-settings status api --forget" in " ".join(ann.run("status").output.split())
     ann.run("status", "--forget")
     assert roll_out(tars_fleet).is_ok
 
