@@ -1,9 +1,10 @@
 """`status`: worker health and temporary overrides."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
+from msgspec import Struct, to_builtins
 from msgspec.structs import replace
 
 import tars_settings
@@ -60,6 +61,21 @@ VERDICTS = {
 }
 
 
+class WorkerRow(Struct, frozen=True, rename={"name": "worker"}):
+    """What `status` says about one worker. The fields are those of `--json`."""
+
+    name: str
+    state: str
+    since: int
+    is_ok: bool
+    problems: Sequence[str]
+    notes: Sequence[str]
+    """The problems, and everything else that is worth knowing."""
+    release: str
+    groups: Sequence[str]
+    remedies: Sequence[str]
+
+
 class Forgotten(NamedTuple):
     """What `--forget` has done."""
 
@@ -89,7 +105,7 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     temporary = describe_temporary_values(snapshot, service)
     rollouts = active_rollouts(snapshot, service)
     data: dict[str, object] = {
-        "workers": workers,
+        "workers": to_builtins(workers),
         "temporary_values": temporary,
         "problems": problems,
         "rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts],
@@ -102,12 +118,12 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
         *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
         *format_rollouts(snapshot, rollouts),
     ]
-    has_problems = bool(problems) or any(worker["problems"] for worker in workers)
+    has_problems = bool(problems) or any(worker.problems for worker in workers)
     return Result(data, text, notes=problems, exit_code=1 if has_problems else 0)
 
 
 def _format_workers(
-    snapshot: FleetSnapshot, service: str, workers: Sequence[dict[str, Any]], advice: Sequence[Advice]
+    snapshot: FleetSnapshot, service: str, workers: Sequence[WorkerRow], advice: Sequence[Advice]
 ) -> list[str | Line | Table]:
     """Return a summary, the workers and the remedies. A large fleet shows only its problems and pending restarts."""
     if not workers:
@@ -116,10 +132,7 @@ def _format_workers(
     frozen = {worker.name for worker in snapshot.workers(service) if is_frozen(worker.status)}
     shown = []
     for worker in workers:
-        if worker["worker"] in frozen:
-            shown.append(worker | {"state": "frozen"})
-        else:
-            shown.append(worker)
+        shown.append(replace(worker, state="frozen") if worker.name in frozen else worker)
     worker_names = WorkerNames(snapshot.workers(service))
     remedies = [it for it in advice if it.text]
     if len(workers) <= MAX_LISTED_WORKERS:
@@ -186,9 +199,9 @@ def _forget(fleet: Fleet, service: str) -> Forgotten:
     return Forgotten(removed, lines, [f"the broker still has {left}: check that you may write to it"])
 
 
-def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:
-    online_count = sum(worker["state"] != "offline" for worker in workers)
-    problem_count = sum(bool(worker["problems"]) for worker in workers)
+def _summarise(workers: Sequence[WorkerRow]) -> Line:
+    online_count = sum(worker.state != "offline" for worker in workers)
+    problem_count = sum(bool(worker.problems) for worker in workers)
     return Line(
         Span(plural(len(workers), "worker"), "strong"),
         f": {online_count:,} online, ",
@@ -210,7 +223,7 @@ def _list_advice(advice: Sequence[Advice], worker_names: WorkerNames) -> list[Li
     return lines
 
 
-def _worker_table(workers: Sequence[Mapping[str, Any]]) -> Table:
+def _worker_table(workers: Sequence[WorkerRow]) -> Table:
     """Return a table with a row for each note on a worker, and at least one row per worker.
 
     A terminal does not repeat the long notes of the worker above.
@@ -218,35 +231,35 @@ def _worker_table(workers: Sequence[Mapping[str, Any]]) -> Table:
     rows: list[tuple[str, Span, Span]] = []
     previous: Sequence[str] = ()
     for worker in workers:
-        own, notes = list(_worker_rows(worker)), worker["notes"]
+        own, notes = list(_worker_rows(worker)), worker.notes
         is_long = sum(map(len, notes)) > MAX_REPEATED_LENGTH
-        if is_long and notes == previous and worker["state"] != "offline" and is_terminal():
-            own = [(worker["worker"], _state(worker), SAME_NOTE)]
+        if is_long and notes == previous and worker.state != "offline" and is_terminal():
+            own = [(worker.name, _state(worker), SAME_NOTE)]
         rows += own
-        previous = notes if worker["state"] != "offline" else ()
+        previous = notes if worker.state != "offline" else ()
     return Table((WORKER_COLUMN, STATE_COLUMN, "NOTE"), rows)
 
 
-def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
+def _worker_rows(worker: WorkerRow) -> Iterator[tuple[str, Span, Span]]:
     state = _state(worker)
-    notes = [Span(note, note_style(is_problem=note in worker["problems"])) for note in worker["notes"]]
-    if worker["state"] == "offline" and worker["since"]:
-        since = f"since {format_time(worker['since'])}"
+    notes = [Span(note, note_style(is_problem=note in worker.problems)) for note in worker.notes]
+    if worker.state == "offline" and worker.since:
+        since = f"since {format_time(worker.since)}"
         if is_terminal():  # The time would widen the column for all workers.
             notes.insert(0, Span(since, "dim"))
         else:
             state = Span(f"{state.text} {since}")
-    return ((format_worker(worker["worker"]), state, note) for note in notes or [Span("")])
+    return ((format_worker(worker.name), state, note) for note in notes or [Span("")])
 
 
-def _problem_rows(workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice]) -> list[tuple[str, Span, Span]]:
+def _problem_rows(workers: Sequence[WorkerRow], advice: Sequence[Advice]) -> list[tuple[str, Span, Span]]:
     """Return a row for each problem of each worker, the most widespread first. Many workers share one example."""
     notes = defaultdict[str, list[Note]](list)
     for note, _ in advice:
         notes[note.worker].append(note)
     problems = defaultdict[tuple[Span, str], dict[str, str]](dict)
     for worker in workers:
-        name = worker["worker"]
+        name = worker.name
         for text, identity in identify_problems(notes[name]).items():
             problems[_state(worker), identity][name] = text
 
@@ -260,7 +273,7 @@ def _problem_rows(workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice]
 
 
 def _list_shared_problems(
-    workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice], worker_names: WorkerNames
+    workers: Sequence[WorkerRow], advice: Sequence[Advice], worker_names: WorkerNames
 ) -> list[Line]:
     """Return a line for each problem that many workers share, the most widespread first."""
     names = defaultdict[Span, list[str]](list)
@@ -273,17 +286,15 @@ def _list_shared_problems(
     ]
 
 
-def _problem_tables(
-    workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice], worker_names: WorkerNames
-) -> list[Table]:
+def _problem_tables(workers: Sequence[WorkerRow], advice: Sequence[Advice], worker_names: WorkerNames) -> list[Table]:
     """Return a table of problems by worker, and a table of the affected groups."""
     rows = _problem_rows(workers, advice)
     sizes = Counter[str]()
     affected = Counter[str]()
     for worker in workers:
-        groups = [f"{service_of(worker['worker'])}@{group}" for group in worker["groups"]]
+        groups = [f"{service_of(worker.name)}@{group}" for group in worker.groups]
         sizes.update(groups)
-        if worker["problems"]:
+        if worker.problems:
             affected.update(groups)
     group_rows = [(name, sizes[name], Span(str(affected[name]), "bad")) for name in sorted(affected)]
     return [
@@ -304,7 +315,7 @@ def _list_restarts(snapshot: FleetSnapshot, service: str, worker_names: WorkerNa
     ]
 
 
-def _describe_workers(snapshot: FleetSnapshot, service: str, advice: Sequence[Advice]) -> list[dict[str, Any]]:
+def _describe_workers(snapshot: FleetSnapshot, service: str, advice: Sequence[Advice]) -> list[WorkerRow]:
     by_worker = defaultdict[str, list[Advice]](list)
     for it in advice:
         by_worker[it.note.worker].append(it)
@@ -312,26 +323,25 @@ def _describe_workers(snapshot: FleetSnapshot, service: str, advice: Sequence[Ad
     for worker in snapshot.workers(service):
         own = by_worker.get(worker.name, ())
         problems = describe_problems(it.note for it in own)
-        workers.append(
-            {
-                "worker": worker.name,
-                "state": worker.status.state,
-                "since": worker.status.at,
-                "is_ok": worker.is_online and not problems,
-                "problems": problems,
-                "notes": list(dict.fromkeys(str(it.note) for it in own)),
-                "release": worker.status.release,
-                "groups": worker.status.groups,
-                "remedies": list(dict.fromkeys(it.text for it in own if it.text)),
-            }
+        row = WorkerRow(
+            name=worker.name,
+            state=worker.status.state,
+            since=worker.status.at,
+            is_ok=worker.is_online and not problems,
+            problems=problems,
+            notes=list(dict.fromkeys(str(it.note) for it in own)),
+            release=worker.status.release,
+            groups=worker.status.groups,
+            remedies=list(dict.fromkeys(it.text for it in own if it.text)),
         )
+        workers.append(row)
     return workers
 
 
-def _state(worker: Mapping[str, Any]) -> Span:
+def _state(worker: WorkerRow) -> Span:
     """Return the state to display. A worker reports `ready` even while it rejects a value or has a problem."""
-    state = worker["state"]
-    if worker["problems"]:
+    state = worker.state
+    if worker.problems:
         return Span("unhealthy" if state == "ready" else state, "bad")
     if state == "ready":
         return Span(state, "good")
