@@ -89,7 +89,9 @@ def ask(
     timeout_s = observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s
     answers = exchange(observer, signer, select_workers(observer, workers)[:MAX_ASKED], timeout_s, "", fields)
     snapshot = observer.snapshot()
-    return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
+    return {
+        worker.name: mask_answer(answer, snapshot._scope_schema(worker.service)) for worker, answer in answers.items()
+    }
 
 
 def accepts_queries(worker: Worker) -> bool:
@@ -183,15 +185,15 @@ def ask_local_inputs(
     return answers
 
 
-def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:
+def mask_answer(answer: Answer, scope_schema: ScopeSchema) -> Answer:
     """Return a response with the service's secrets masked."""
     if answer.local:
-        secret = report.secret_keys(it.key for it in answer.local if it.value != "")
+        secret = scope_schema.secret_keys(it.key for it in answer.local if it.value != "")
         local = []
         for local_input in answer.local:
             local.append(replace(local_input, value=UNSET) if local_input.key in secret else local_input)
         answer = replace(answer, local=tuple(local))
-    return _map_values(answer, lambda key, value, _: report.mask({key: value})[key])
+    return _map_values(answer, lambda key, value, _: scope_schema.mask({key: value})[key])
 
 
 def mask_local_strings(answer: Answer) -> Answer:

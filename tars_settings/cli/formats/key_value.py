@@ -68,7 +68,9 @@ def parse_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[s
             case "=":
                 texts[key] = operand
             case ":=":
-                values[key] = match_choices(snapshot.report(scope).deciding_parts(key), _parse_json(name, operand))
+                values[key] = match_choices(
+                    snapshot._scope_schema(scope).deciding_parts(key), _parse_json(name, operand)
+                )
             case "@":  # Editors append a trailing newline.
                 texts[key] = read_text_file(operand, max_bytes=MAX_FILE_BYTES).rstrip("\r\n")
             case _:

@@ -194,7 +194,7 @@ def read_object_file(name: str) -> dict[str, Any]:
 
 def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> dict[str, Any]:
     """Convert a parsed YAML, TOML or JSON object to the values to push, by key. Warns about leading zeros."""
-    schema = snapshot.report(scope).schema
+    schema = snapshot._scope_schema(scope).schema
     values = dict(_flatten(snapshot, scope, schema, content))
     _require_pushable_size(scope, values)
     warn_of_leading_zeros(values)
@@ -205,7 +205,7 @@ def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any])
 
 def find_repeated_keys(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> list[str]:
     """Return the keys that a parsed object sets under more than one name. `read_values` keeps the last value."""
-    return _find_duplicates(key for key, _ in _flatten(snapshot, scope, snapshot.report(scope).schema, content))
+    return _find_duplicates(key for key, _ in _flatten(snapshot, scope, snapshot._scope_schema(scope).schema, content))
 
 
 def _require_pushable_size(scope: str, values: Mapping[str, Any]) -> None:

@@ -44,9 +44,15 @@ class PastView:
     """
 
     def __init__(
-        self, report: ScopeSchema, scope: str, assignments: Sequence[Assignment], *, fallback: str, is_secret: bool
+        self,
+        scope_schema: ScopeSchema,
+        scope: str,
+        assignments: Sequence[Assignment],
+        *,
+        fallback: str,
+        is_secret: bool,
     ) -> None:
-        self.report = report
+        self.scope_schema = scope_schema
         self._scope = scope
         self._fallback = fallback
         self._is_secret = is_secret
@@ -69,7 +75,7 @@ class PastView:
 
     def _build_tree(self, setting: str) -> dict[str, Any]:
         value = merge_with_default(
-            self.report.schemas,
+            self.scope_schema.schemas,
             setting,
             default=self._shown_default(setting),
             pushed=look_up(self._pushed, setting),
@@ -95,7 +101,7 @@ class PastView:
         if self._is_secret or self._setting_of(key) or not (pushed is UNSET or isinstance(pushed, dict)):
             return None
         names: list[str] = []
-        for part in self.report.find(key):
+        for part in self.scope_schema.find(key):
             for option in part.options:
                 names += option.properties
         if not names:
@@ -104,14 +110,14 @@ class PastView:
 
     def _setting_of(self, key: str) -> str | None:
         """Return the setting that a key is or lies in. None for a nested model, and for an unknown key."""
-        return next((upper for upper in keys_above(key) if upper in self.report.settings), None)
+        return next((upper for upper in keys_above(key) if upper in self.scope_schema.settings), None)
 
     def _get_model(self, key: str) -> Any:
         pushed = look_up(self._pushed, key)
         if self._is_secret or not (pushed is UNSET or isinstance(pushed, dict)):
             return pushed
         tree: dict[str, Any] = {}
-        for setting in self.report.settings:
+        for setting in self.scope_schema.settings:
             if is_at_or_above(key, setting) and self._default_of(setting).kind != "absent":
                 put(tree, setting, self.get(setting))
         fields = look_up(tree, key)
@@ -121,11 +127,11 @@ class PastView:
 
     def _shown_default_of_model(self, key: str) -> Any:
         """Return None if that is the default of an optional model, and otherwise UNSET."""
-        parts = self.report.find(key) if self._fallback == DEFAULT else []
+        parts = self.scope_schema.find(key) if self._fallback == DEFAULT else []
         return None if parts and all(part.default is None for part in parts) else UNSET
 
     def _default_of(self, setting: str) -> Default:
-        return find_default(self.report.schemas, setting, self._pushed)
+        return find_default(self.scope_schema.schemas, setting, self._pushed)
 
     def _shown_default(self, setting: str) -> Any:
         if setting not in self._shown_defaults:
@@ -138,7 +144,7 @@ class PastView:
         default = self._default_of(setting)
         if default.kind == "unknown":
             return UNSET
-        masked = self.report.mask({setting: default.value})[setting]
+        masked = self.scope_schema.mask({setting: default.value})[setting]
         # A worker masks a password within a default before it publishes the default.
         return UNSET if masked != default.value or MASK in str(masked) else default.value
 
@@ -146,7 +152,11 @@ class PastView:
         setting = self._setting_of(key) or key
         if self._fallback != DEFAULT:
             return self._fallback
-        if setting in self._whole_keys or self.report.is_required(setting) or self._shown_default(setting) is not UNSET:
+        if (
+            setting in self._whole_keys
+            or self.scope_schema.is_required(setting)
+            or self._shown_default(setting) is not UNSET
+        ):
             return ""
         return DEFAULT
 
@@ -158,9 +168,15 @@ class PastChange:
     """
 
     def __init__(
-        self, report: ScopeSchema, scope: str, before: list[Assignment], pushed: list[Assignment], *, fallback: str
+        self,
+        scope_schema: ScopeSchema,
+        scope: str,
+        before: list[Assignment],
+        pushed: list[Assignment],
+        *,
+        fallback: str,
     ) -> None:
-        self._new_view = partial(PastView, report, scope, fallback=fallback)
+        self._new_view = partial(PastView, scope_schema, scope, fallback=fallback)
         self._before = before
         self._after = before + pushed
         self._secret_or_inherited = [it for it in before if (it.is_secret or it.scope != scope) and not it.is_unset]

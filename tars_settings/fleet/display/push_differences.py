@@ -17,7 +17,7 @@ Mask = Callable[[str, Any], Any]
 class View(Protocol):
     """The values of a scope on one side of a past or planned push."""
 
-    report: ScopeSchema
+    scope_schema: ScopeSchema
 
     def get(self, key: str) -> Any:
         """Return the unmasked value at a key, or UNSET."""
@@ -56,7 +56,7 @@ def _compare_values(key: str, old: View, new: View, mask: Mask) -> list[Differen
     """Return the differences at a key that is not compared field by field. Their sources are not filled in."""
     before = old.get(key)
     after = new.get(key)
-    found = find_differences(key, before, after, lambda value: mask(key, value), old.report.find(key))
+    found = find_differences(key, before, after, lambda value: mask(key, value), old.scope_schema.find(key))
     if not found and before is not UNSET and old.source(key) != new.source(key):
         return [Difference(key, key, "changed", old=mask(key, before), new=mask(key, after))]
     if isinstance(after, dict) and any(difference.path for difference in found):
@@ -70,7 +70,7 @@ def _find_pinned_defaults(
 ) -> Iterator[Difference]:
     """Yield the entries of a dict that keep their value, but no longer follow the default."""
     changed_keys = KeySet(changed)
-    for entry in find_differences(key, {}, new.get(key), lambda value: mask(key, value), old.report.find(key)):
+    for entry in find_differences(key, {}, new.get(key), lambda value: mask(key, value), old.scope_schema.find(key)):
         part = key_of_part(entry)
         if not changed_keys.overlaps(part) and old.source(part) == DEFAULT and new.source(part) != DEFAULT:
             yield Difference(key, entry.label, "changed", entry.path, old=entry.new, new=entry.new)

@@ -149,17 +149,17 @@ class Timeline:
         """The keys pushed to `_all` that the service defines under no name. Empty if its settings are unknown."""
         if self._scope == ALL:
             return set()
-        report = self._snapshot.report(service_of(self._scope))
-        if not any(schema.properties for schema in report.schemas):
+        scope_schema = self._snapshot._scope_schema(service_of(self._scope))
+        if not any(schema.properties for schema in scope_schema.schemas):
             return set()
         keys: set[str] = set()
         for push in self._history(ALL).pushes:
             keys.update(push_keys(push))
         unknown = set()
         for key in keys:
-            if not any(schema.find(key) for schema in report.schemas):
+            if not any(schema.find(key) for schema in scope_schema.schemas):
                 unknown.add(key)
-        return unknown - report.current_names(unknown).keys()
+        return unknown - scope_schema.current_names(unknown).keys()
 
     @cached_property
     def _actions(self) -> list[_Action]:
@@ -275,7 +275,7 @@ class Timeline:
     def _find_differences(self, action: _Action, scope: str, keys: Sequence[str]) -> Iterator[Difference]:
         """Yield how an action changed the values that *scope* had at some keys of one top-level field."""
         push = action.push
-        report = self._snapshot.report(service_of(scope))
+        scope_schema = self._snapshot._scope_schema(service_of(scope))
         is_old_known = push.scope == scope and self._history(scope).is_complete_at(push.epoch - 1)
         load_change = cache(partial(self._load_change, action, scope))
         for key in keys:
@@ -287,25 +287,25 @@ class Timeline:
             if is_old_known and is_single_name and is_scalar:
                 # Only a missing value or a dict lets defaults and inherited values show through.
                 mask = partial(self._mask, scope, key, is_secret=is_secret)
-                differences = find_differences(key, old, new, mask, report.find(key))
+                differences = find_differences(key, old, new, mask, scope_schema.find(key))
             else:
                 # The default of a nested field depends on the other fields of its models. Entries of a dict are
                 # independent, but several share one copy of it. Only a key of its own finds an entry's renamed field.
                 field = top_level_field(key)
-                stands_alone = field in report.settings and (len(keys) == 1 or not is_single_name)
+                stands_alone = field in scope_schema.settings and (len(keys) == 1 or not is_single_name)
                 change = load_change(key if stands_alone else field)
                 differences = self._compare_with_past(change, scope, key, is_secret=is_secret)
-            if is_secret or report.find(key):
+            if is_secret or scope_schema.find(key):
                 yield from differences
             else:  # A setting that no class defines is masked as a precaution, and is not known to be a secret.
                 yield from (replace(it, is_secret=False, is_masked=it.is_masked or it.is_secret) for it in differences)
 
     def _load_change(self, action: _Action, scope: str, key: str) -> PastChange:
         """Return what an action did at, above and below a key."""
-        report = self._snapshot.report(service_of(scope))
+        scope_schema = self._snapshot._scope_schema(service_of(scope))
         before, fallback = self._assignments_before(action, scope, key)
         pushed = [replace(assignment, scope=scope) for assignment in assignments_of(action.push, key)]
-        return PastChange(report, scope, before, pushed, fallback=fallback)
+        return PastChange(scope_schema, scope, before, pushed, fallback=fallback)
 
     def _compare_with_past(self, change: PastChange, scope: str, key: str, *, is_secret: bool) -> list[Difference]:
         """Return the differences at a key, with both values rebuilt from the history, the parents and the defaults."""
@@ -321,7 +321,7 @@ class Timeline:
         for source in sources:
             name = key
             if "@" in source:  # A group masks a key that its workers do not define, so use their name for the setting.
-                known_names = filter(self._snapshot.report(source).find, self._names_of(scope, key))
+                known_names = filter(self._snapshot._scope_schema(source).find, self._names_of(scope, key))
                 name = next(known_names, key)
             value = self._mask(source, name, value, is_secret=is_secret)
         return self._mask(scope, key, value, is_secret=is_secret)

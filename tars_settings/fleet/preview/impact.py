@@ -113,7 +113,7 @@ def _without_foreign_keys(causes: list[Cause], view: WorkerView, keys: set[str],
     if not any(map(view.application.own_names, keys)):
         return causes
     service = outcome.before.application_of(view.service)
-    foreign = {key for key in keys if outcome.before.report(ALL).find(key) and not service.own_names(key)}
+    foreign = {key for key in keys if outcome.before._scope_schema(ALL).find(key) and not service.own_names(key)}
     return [cause for cause in causes if not (cause.kind == "unknown" and cause.key in foreign)]
 
 

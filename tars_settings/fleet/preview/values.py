@@ -27,7 +27,7 @@ class ScopeValues:
     def __init__(self, scope: str, application: Application, pushed: Iterable[Assignment], keys: Iterable[str]) -> None:
         self._scope = scope
         self._own_name = application.own_name
-        self.report = application.classes
+        self.scope_schema = application.classes
         current = effective(pushed)
         self._pushed = merge(current)
         self._origins = build_origins(current)
@@ -50,14 +50,14 @@ class ScopeValues:
     def _add_setting(self, known: dict[str, Any], setting: Setting) -> None:
         """Put the value of a setting into the tree of *known* values, or note why it has none."""
         key = setting.info.key
-        if setting.info.differs or self.report.omits_default(key, self._pushed):
+        if setting.info.differs or self.scope_schema.omits_default(key, self._pushed):
             self._unpublished.add(key)
-        missing_model = self.report.find_missing_model(key, self._pushed)
+        missing_model = self.scope_schema.find_missing_model(key, self._pushed)
         if missing_model:
             put(known, missing_model, None)
             self._absent.add(key)
             return
-        has_known_default = key not in self._unpublished and not self.report.is_required(key)
+        has_known_default = key not in self._unpublished and not self.scope_schema.is_required(key)
         if setting.assignment or has_known_default:
             put(known, key, setting.value)
 

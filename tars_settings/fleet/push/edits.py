@@ -28,7 +28,7 @@ def parse_edits(
     edits = _Edits(snapshot, scope)
     decoded = {key: _decode(shown.get(key), text) for key, text in texts.items()}
     for key, value in snapshot.parse(scope, decoded).items():
-        parts = snapshot.report(scope).deciding_parts(key)
+        parts = snapshot._scope_schema(scope).deciding_parts(key)
         if value not in (None, []) and (error := find_syntax_error(parts, shown.get(key), texts[key] or "")):
             raise PushError(f"{key}: {error}")
         edits.add(key, shown.get(key), _keep_untouched(shown.get(key), decoded[key], value))

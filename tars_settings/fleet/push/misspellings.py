@@ -28,18 +28,18 @@ def describe_unknown_fields(
     containers = {key: value for key, value in values.items() if isinstance(value, list | dict)}
     if not containers:
         return []
-    report = snapshot.report(scope)
-    secrets = KeySet({*report.secret_keys(containers), *secret_keys})
-    reliable = report.schemas_of(_find_reliable_hashes(snapshot, scope))
+    scope_schema = snapshot._scope_schema(scope)
+    secrets = KeySet({*scope_schema.secret_keys(containers), *secret_keys})
+    reliable = scope_schema.schemas_of(_find_reliable_hashes(snapshot, scope))
     warnings: dict[object, str] = {}
     for key, value in containers.items():
-        for field in find_unknown_fields(_find_types(report.deciding_schemas(key), reliable, key), value):
+        for field in find_unknown_fields(_find_types(scope_schema.deciding_schemas(key), reliable, key), value):
             typo = top_level_field(key), field.name, field.known
             if typo in warnings:
                 continue
             if len(warnings) == MAX_WARNINGS:
                 return [*warnings.values(), f"The values for {scope} have more unknown fields."]
-            is_secret = secrets.overlaps(key) or report.is_secret_by_name(key)
+            is_secret = secrets.overlaps(key) or scope_schema.is_secret_by_name(key)
             warnings[typo] = _describe(scope, key, field, is_secret=is_secret)
     return list(warnings.values())
 

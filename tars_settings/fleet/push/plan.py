@@ -146,21 +146,21 @@ def with_current_names(snapshot: FleetSnapshot, plan: PlannedPush) -> Changes:
 
 def _check_schemas(snapshot: FleetSnapshot, plan: PlannedPush) -> None:
     """Raise ObjectionError for an unknown scope or key, or an invalid value."""
-    report = snapshot.report(plan.scope)
+    scope_schema = snapshot._scope_schema(plan.scope)
     values = _under_field_names(snapshot, plan, plan.compatible.values)
     snapshot.require(plan.scope)
-    report.check_keys(values)
+    scope_schema.check_keys(values)
     snapshot.require(plan.scope, *_under_field_names(snapshot, plan, dict.fromkeys(plan.compatible.unset)))
     secret_keys = filter(KeySet(plan.delta.secret).overlaps, plan.compatible.values)
-    report.check_values(values, _under_field_names(snapshot, plan, dict.fromkeys(secret_keys)))
+    scope_schema.check_values(values, _under_field_names(snapshot, plan, dict.fromkeys(secret_keys)))
 
 
 def _under_field_names(snapshot: FleetSnapshot, plan: PlannedPush, values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values under each name that their fields have, so that every release validates them."""
-    report, result = snapshot.report(plan.scope), {}
+    scope_schema, result = snapshot._scope_schema(plan.scope), {}
     for key, value in values.items():
-        others = [name for name in plan.other_names.get(key, ()) if report.find(name)]
-        if report.find(key) or not others:
+        others = [name for name in plan.other_names.get(key, ()) if scope_schema.find(name)]
+        if scope_schema.find(key) or not others:
             result[key] = value
         for name in others:
             result.setdefault(name, value)

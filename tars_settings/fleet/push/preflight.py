@@ -50,7 +50,9 @@ def preflight(
 
 def skip_preflight(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> tuple[WorkerKey, ...]:
     """Return what is not validated for an operator who may not make a push: one worker per set of settings classes."""
-    online = {it.status.schemas: it for it in reversed(snapshot.report(scope).find_workers(values)) if it.is_online}
+    online = {
+        it.status.schemas: it for it in reversed(snapshot._scope_schema(scope).find_workers(values)) if it.is_online
+    }
     reason = "not queried, because this requires a writer key that may make the push"
     return tuple(WorkerKey(worker.name, "", reason) for worker in sorted(online.values()))
 
@@ -75,7 +77,7 @@ class _Preflight:
         self._observer, self._signer = observer, signer
         self._scope, self._values, self._removed = scope, values, removed
         self._snapshot = observer.snapshot()
-        self._report = self._snapshot.report(scope)
+        self._report = self._snapshot._scope_schema(scope)
         self._validated = defaultdict[tuple[str, ...], set[str]](set)
         """The keys whose new values were validated, by the workers' schemas."""
         self._answers: list[tuple[Worker, Answer]] = []
@@ -274,10 +276,10 @@ def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:
     return not snapshot.is_up_to_date(worker) and any(note.kind == "late" for note in snapshot.notes(worker))
 
 
-def _describe_rejection(answer: Answer, report: ScopeSchema, values: Mapping[str, Any]) -> str:
+def _describe_rejection(answer: Answer, scope_schema: ScopeSchema, values: Mapping[str, Any]) -> str:
     reasons = "; ".join(f"{refusal.key or 'the push'}: {refusal.message}" for refusal in answer.refused)
     # An older class may declare a secret as `str`, and its validator may quote the value.
-    for key, shown in report.mask(values).items():
+    for key, shown in scope_schema.mask(values).items():
         if shown == MASK and values[key] != "":
             reasons = reasons.replace(str(values[key]), MASK)
     return reasons

@@ -55,7 +55,7 @@ def prepare_delta(
     if not is_marker_enough and any(is_on_first_entry_version(it.status) for it in snapshot.workers(scope)):
         draft = Delta(epoch=0, at=0, values=values, removed=removed)
         removed += tuple(tombstones(draft, snapshot.pushes.assignments([scope])))
-    snapshot.report(scope).check_masks(values)
+    snapshot._scope_schema(scope).check_masks(values)
     return Delta(
         epoch=0,
         at=0,
@@ -77,7 +77,7 @@ def find_secret_marks(
 
     A value stays secret under another name, and when a rollback restores it.
     """
-    schema = snapshot.report(scope)
+    schema = snapshot._scope_schema(scope)
     present = [assignment.key for assignment in snapshot.assignments(scope)]
     marks = set(schema.secrets_to_sign({*changes.values, *present}))
     rollback = marked_rollback(changes.reason)

@@ -283,7 +283,7 @@ def _list_temporary(snapshot: FleetSnapshot, scope: str, rollouts: Iterable[Hist
         if entry.rollout and entry.rollout.state in ACTIVE_STATES:
             canary_revisions.update((stage.scope, stage.epoch) for stage in entry.rollout.stages)
 
-    settings = snapshot.report(scope).settings
+    settings = snapshot._scope_schema(scope).settings
     own = []  # A setting's row shows the expiry of a whole value.
     for assignment in snapshot.assignments(scope):
         is_entry = any(key in settings for key in keys_above(assignment.key)[1:])

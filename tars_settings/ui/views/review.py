@@ -180,4 +180,4 @@ def fingerprint(snapshot: FleetSnapshot, scope: str) -> str:
         (worker.name, worker.is_online, is_frozen(worker.status), _PREDICTIVE_FIELDS(worker.status))
         for worker in snapshot.workers(scope)
     )
-    return f"{hash((pushes, workers, len(snapshot.report(scope).schemas))):x}"
+    return f"{hash((pushes, workers, len(snapshot._scope_schema(scope).schemas))):x}"

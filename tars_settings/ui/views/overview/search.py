@@ -66,11 +66,11 @@ def _is_exact(match: Match, words: str) -> bool:
 
 def _list_settings(snapshot: FleetSnapshot) -> Iterator[Match]:
     for service in snapshot.services():
-        report = snapshot.report(service)
+        scope_schema = snapshot._scope_schema(service)
         for setting in snapshot.settings(service):
             key = setting.info.key
             pushed = setting.assignment
-            has_value = pushed or not (setting.required or report.omits_default(key))
+            has_value = pushed or not (setting.required or scope_schema.omits_default(key))
             is_secret = bool(pushed and pushed.is_secret)
             text = format_masked(snapshot, service, key, setting.value, is_secret=is_secret) if has_value else ""
             yield Match(scope=service, key=key, name=key, value=text, details=setting.info.description)

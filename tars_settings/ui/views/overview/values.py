@@ -45,7 +45,7 @@ def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Coho
     views = list(dict.fromkeys(cohort.view for cohort in cohorts))
     candidates = set(_find_candidates(snapshot, service, views))
     columns = []
-    for key in snapshot.report(service).settings:
+    for key in snapshot._scope_schema(service).settings:
         if key not in candidates:
             continue
         holdings = [view.holding(view.own_name(key)) for view in views]
