@@ -67,3 +67,4 @@ def test_a_pod_may_be_replaced_only_after_it_has_applied_the_values(has_applied)
     monitor.record_applied([old.name] if has_applied else [])
     monitor.find_problems([new], [Departure(at_s=1, worker=old, is_clean=True)])
     assert (not monitor.find_disconnected([new], until_s=2)) == has_applied
+    assert monitor.has_restarted(new) == has_applied, "its counts are gone, so an untested stage gets a warning"
