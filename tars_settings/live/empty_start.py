@@ -6,6 +6,7 @@ from pathlib import Path
 from tars_settings.config import FleetConfig
 from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import ALL
 from tars_settings.settings.stored_values import has_last_known_good
 
 _log = GuardedLogger()
@@ -15,7 +16,8 @@ _warned: set[tuple[Path, str]] = set()
 
 def warn_if_empty(config: FleetConfig, service: str, assignments: Sequence[Assignment]) -> None:
     """Log once if a start that has not read the broker has no *assignments*, unless the cache shows that none exist."""
-    if assignments or (config.fleet_dir, service) in _warned or has_last_known_good(config, service):
+    has_values = any(it.scope != ALL for it in assignments)  # Another service on this host may have cached `_all`.
+    if has_values or (config.fleet_dir, service) in _warned or has_last_known_good(config, service):
         return
     _warned.add((config.fleet_dir, service))
     _log.warning("%s starts without pushed values, because none are cached: using local values and defaults", service)

@@ -56,6 +56,18 @@ def test_each_start_of_a_new_host_warns_once(fleet, start, cut_off):
     assert [start(), start()] == [(1, 1), (1, 1)]
 
 
+def test_the_cache_of_another_service_does_not_count(fleet, start, cut_off):
+    class Other(Settings, service="other"):
+        size: int = 1
+
+    push_rate(fleet)
+    with fleet.operator() as operator:
+        operator.push("_all", {"size": 2}, force=True)
+    assert fetch(Other, timeout_s=60).size == 2
+    cut_off()
+    assert start() == (1, 1)
+
+
 @pytest.mark.parametrize("is_pushed", [True, False])
 def test_a_host_that_has_read_the_fleet_does_not_warn(fleet, start, cut_off, is_pushed, caplog):
     if is_pushed:
