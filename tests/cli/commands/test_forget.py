@@ -10,7 +10,6 @@ import pytest
 from msgspec.structs import replace
 from pydantic import field_validator
 
-from tars_settings.connection.client import Client
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, SttSettings, invent_worker, read_status
@@ -77,7 +76,8 @@ def test_a_deletion_that_the_broker_drops_is_not_called_a_removal(
     ann: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     invent_worker(ann.fleet, broker, "attic", Status("offline"))
-    monkeypatch.setattr(Client, "publish", lambda *_: None)
+    monkeypatch.setattr("tars_settings.connection.mqtt.Connection.publish", lambda *_, **__: None)
+    monkeypatch.setattr("tars_settings.fleet.batch.RETRY_DELAYS_S", ())
     result = ann.read("status", "--forget", exit_code=1)
     assert result["forgotten"] == []
     assert "still has the status of stt-worker@attic" in result["problems"][0]
