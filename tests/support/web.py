@@ -46,7 +46,10 @@ def serve_app(app: Any) -> Iterator[str]:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()
-        server = Server(Config(app, log_level="warning", ws="none", timeout_graceful_shutdown=1))
+        # Unlike a browser, `route.fetch` fails if the server closes an idle connection just as it is reused.
+        server = Server(
+            Config(app, log_level="warning", ws="none", timeout_graceful_shutdown=1, timeout_keep_alive=3600)
+        )
         thread = threading.Thread(target=server.run, args=([listener],))
         thread.start()
         try:
