@@ -21,8 +21,16 @@ if TYPE_CHECKING:
 
 PREFIX = "TARS_SETTINGS_"
 NAMES = (
-    *("BROKER", "FLEET_KEY", "ROOT_ID", "WRITER_KEY"),
-    *("INSTANCE", "DEPLOYMENT", "GROUPS", "STATE_DIR", "PREFIX", "FOLLOW"),
+    "BROKER",
+    "FLEET_KEY",
+    "ROOT_ID",
+    "WRITER_KEY",
+    "INSTANCE",
+    "DEPLOYMENT",
+    "GROUPS",
+    "STATE_DIR",
+    "PREFIX",
+    "FOLLOW",
 )
 """The environment variables that every process reads, without their prefix."""
 DEFAULT_TOPIC_PREFIX = "system/config"

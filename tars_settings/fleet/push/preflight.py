@@ -77,7 +77,7 @@ class _Preflight:
         self._observer, self._signer = observer, signer
         self._scope, self._values, self._removed = scope, values, removed
         self._snapshot = observer.snapshot()
-        self._report = self._snapshot._scope_schema(scope)
+        self._scope_schema = self._snapshot._scope_schema(scope)
         self._validated = defaultdict[tuple[str, ...], set[str]](set)
         """The keys whose new values were validated, by the workers' schemas."""
         self._answers: list[tuple[Worker, Answer]] = []
@@ -167,7 +167,8 @@ class _Preflight:
             self._require_running(worker, start_s)
         elif answer.refused:
             subject = worker.name if scope == self._scope else f"without its override, {worker.name}"
-            raise ObjectionError(f"{subject} would reject {_describe_rejection(answer, self._report, self._values)}")
+            rejection = _describe_rejection(answer, self._scope_schema, self._values)
+            raise ObjectionError(f"{subject} would reject {rejection}")
         return answer
 
     def _require_running(self, worker: Worker, queried_s: float) -> None:
@@ -211,7 +212,8 @@ class _Preflight:
     def _missing(self, worker: Worker) -> set[str]:
         """Return the pushed keys that a worker's classes define and that no worker with those classes has validated."""
         schemas = worker.status.schemas
-        return {key for key in self._values.keys() - self._validated[schemas] if self._report.defines(schemas, key)}
+        unvalidated = self._values.keys() - self._validated[schemas]
+        return {key for key in unvalidated if self._scope_schema.defines(schemas, key)}
 
     def _overridden(self) -> list[WorkerKey]:
         """Return the objections to overridden values, and then the keys that overrides kept from being validated."""
@@ -232,7 +234,7 @@ class _Preflight:
         otherwise comes last.
         """
         kinds = defaultdict[object, list[Worker]](list)
-        for worker in sorted(self._report.find_workers(self._values), key=lambda it: len(self._set_locally(it))):
+        for worker in sorted(self._scope_schema.find_workers(self._values), key=lambda it: len(self._set_locally(it))):
             if worker.is_online:
                 kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
         current = defaultdict[object, list[list[Worker]]](list)
