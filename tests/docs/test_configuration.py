@@ -210,9 +210,18 @@ def test_the_kubernetes_manifest_declares_what_it_uses() -> None:
     assert "generic stt-worker --from-file=fleet.key\n" in (DOCS / "run/kubernetes.rst").read_text()
 
 
+def metrics_in(page: str) -> set[str]:
+    return set(re.findall(r"tars_settings_(\w+)", (DOCS / page).read_text()))
+
+
+def test_the_reference_lists_every_metric() -> None:
+    assert metrics_in("reference/answers.rst") == METRICS.keys()
+
+
 def test_the_alerts_use_metrics_that_exist() -> None:
-    names = set(re.findall(r"tars_settings_(\w+)", (DOCS / "run/monitoring.rst").read_text()))
-    assert names == METRICS.keys()
+    names = metrics_in("run/monitoring.rst")
+    assert names
+    assert names <= METRICS.keys()
 
 
 def test_the_systemd_unit_stores_settings_in_its_state_directory() -> None:
