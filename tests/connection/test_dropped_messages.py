@@ -13,6 +13,7 @@ from tars_settings import BrokerError
 from tars_settings.config import DEFAULT_TOPIC_PREFIX
 from tars_settings.connection.mqtt import Connection
 from tars_settings.fleet import session
+from tars_settings.fleet.operator_client import OperatorClient
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, RETRY_INTERVAL_S, TIMEOUT_S
 from tars_settings.testing.clock import FakeClock
@@ -99,7 +100,16 @@ def test_a_command_fails_without_a_partial_result(fleet, queue, tmp_path, monkey
     assert not (tmp_path / "backup").exists()
 
 
-def test_a_revocation_goes_ahead_with_a_warning(fleet, queue, tmp_path):
+@pytest.mark.parametrize("drops_everything", [False, True])
+def test_a_revocation_goes_ahead_with_a_warning(fleet, queue, tmp_path, monkeypatch, drops_everything):
+    def drain_and_report(client):
+        """The queue has drained by the time that the read times out."""
+        queue.drops_everything = False
+        report(client)
+
+    report = OperatorClient.report_dropped_messages
+    monkeypatch.setattr(OperatorClient, "report_dropped_messages", drain_and_report)
+    queue.drops_everything = drops_everything
     variables = {"TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{queue.port}", "TARS_SETTINGS_ROOT_KEY": str(fleet.root)}
     owner = Person("ann", tmp_path, fleet.environment() | variables)
     assert "ops-1 may have pushed more values" in owner.type("keys", "revoke", "ops-1")
