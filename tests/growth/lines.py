@@ -35,16 +35,34 @@ def count_lines(action: Callable[[], object]) -> int:
     return next(lines)
 
 
+def clear_caches() -> None:
+    """Empty the package's `functools` caches.
+
+    A hit executes no lines, so two counts are not comparable if an earlier test has cached the input of only one.
+    """
+    for name, module in sys.modules.copy().items():
+        if not name.startswith("tars_settings."):
+            continue
+        for member in vars(module).values():
+            if hasattr(member, "cache_clear"):
+                member.cache_clear()
+
+
 def assert_linear(prepare: Callable[[int], Callable[[], object]], size: int) -> None:
     """Assert that ten times as many further items add `MIN_GROWTH` to `MAX_GROWTH` times the lines.
 
     `prepare(size)` builds an input and returns the action to measure. The lines for a single item are subtracted,
     because the fixed cost of a command would hide the growth.
     """
-    prepare(1)()  # The first run also imports modules and fills caches.
-    fixed = count_lines(prepare(1))
-    small = count_lines(prepare(1 + size)) - fixed
-    large = count_lines(prepare(1 + 10 * size)) - fixed
+
+    def count_for(items: int) -> int:
+        clear_caches()
+        return count_lines(prepare(items))
+
+    prepare(1)()  # The first run also imports modules.
+    fixed = count_for(1)
+    small = count_for(1 + size) - fixed
+    large = count_for(1 + 10 * size) - fixed
     counts = f"{size} items add {small} lines, and {10 * size} add {large}"
     assert 0 < MIN_GROWTH * small <= large, f"the work was not counted: {counts}"
     assert large <= MAX_GROWTH * small, f"the work is not linear: {counts}"
