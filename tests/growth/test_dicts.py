@@ -4,12 +4,14 @@ import asyncio
 import json
 from contextlib import ExitStack, closing
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from pydantic import BaseModel, Field
 
 from tars_settings import Settings
 from tars_settings.cli.formats.key_value import parse_changes
+from tars_settings.fleet.push.pending import PendingPush
 from tars_settings.fleet.push.result_overrides import find_ended
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, without_removed
@@ -22,6 +24,17 @@ from tests.model.answers.surfaces import Surfaces
 def serve_on_new_threads(monkeypatch):
     """Only new threads are counted. AnyIO reuses those of earlier event loops, and asyncio does not."""
     monkeypatch.setattr("anyio.to_thread.run_sync", asyncio.to_thread)
+
+
+def acknowledge_before_the_first_result(fleet):
+    """Return a patch. Without it, thread scheduling decides how often a push computes its result."""
+    wait = PendingPush.wait
+
+    def settle_and_wait(*arguments, **options):
+        fleet.settle()
+        return wait(*arguments, **options)
+
+    return patch.object(PendingPush, "wait", settle_and_wait)
 
 
 class Tenant(BaseModel):
@@ -127,6 +140,7 @@ def test_operations_are_linear_in_entries_that_a_group_overrides_and_that_need_a
             fleet.push(scope, {f"tenants.t{number}.rate": 9 for number in range(count)}, force=True)
         for rate in (2, 3):
             fleet.push("app", entries("tenants", count, rate))
+        stack.enter_context(acknowledge_before_the_first_result(fleet))
         surfaces = stack.enter_context(closing(Surfaces(fleet, tmp_path)))
         return partial(operation, surfaces, entries("tenants", count, 4))
 
