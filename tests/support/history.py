@@ -16,6 +16,7 @@ COMMITS = {
     "0.9.0": "6102a02",
     "0.10.0": "3900926",
     "0.11.0": "ad3f0bf",
+    "0.12.0": "46f118d",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
