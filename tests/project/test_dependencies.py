@@ -11,6 +11,8 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
+from tests.project.lowest_versions import find_mismatches
+
 ROOT = Path(__file__).parents[2]
 EXTRA_OF = {"cli": "cli", "ui": "ui", "testing/plugin.py": "test", "integrations/celery.py": "test"}
 """The extra whose packages a part of the library may also import. Only its users load a plugin or an integration."""
@@ -60,3 +62,8 @@ def test_every_imported_package_is_declared_with_a_lower_bound() -> None:
             if declared.isdisjoint(map(canonicalize_name, distributions.get(module, [module])))
         ]
     assert undeclared == []
+
+
+def test_a_dependency_above_its_minimum_fails_the_lowest_environment() -> None:
+    assert find_mismatches([f"pytest>={pytest.__version__},<99"]) == []
+    assert find_mismatches(["pytest>=1.0"]) == [f"pytest is {pytest.__version__}, not 1.0"]
