@@ -13,10 +13,10 @@ from tempfile import TemporaryDirectory
 from tests.simulator import fleet as today
 from tests.simulator import histories
 from tests.simulator.releases import RELEASES, MixedFleet, Release
-from tests.simulator.storm import Farewell, Rush, Storm
+from tests.simulator.storm import Farewell, Rush, Storm, Theft
 from tests.support.history import VERSIONS
 
-KINDS = {8: Rush, 9: Farewell}
+KINDS = {7: Theft, 8: Rush, 9: Farewell}
 """By the last digit of the seed. All other storms are of the general kind."""
 
 

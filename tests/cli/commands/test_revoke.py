@@ -200,8 +200,7 @@ def test_values_kept_by_since_are_the_replacement(ann: Person, bob: Person, kitc
         since = today.isoformat()
         shown = ann.type_on_terminal("keys", "revoke", "bob", "--since", since, answers={"Keep all of them": "n"})
         assert " ".join(shown.split()).count("vad_threshold 0.9 0.4 (by bob") == 2
-        # `watch` can see the moment before the kept values arrive, and must then correct itself.
-        assert "→ 0.4" in find(" revoked: ") or find("0.4")
+        assert "→ 0.4" in find(" revoked: ")
     wait_until(lambda: kitchen.current.vad_threshold == 0.4)
 
 
