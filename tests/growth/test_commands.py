@@ -100,3 +100,14 @@ def test_a_dry_run_of_apply_is_linear_in_the_scopes(new_fleet: NewFleet, tmp_pat
         return partial(prepare_command(fleet, "apply --dry-run"), file, exit_code=4)
 
     assert_linear(prepare, 10)
+
+
+def test_a_dry_run_of_apply_is_linear_in_the_unlisted_scopes(new_fleet: NewFleet, tmp_path: Path) -> None:
+    def prepare(workers: int) -> Callable[[], str]:
+        fleet = new_fleet()
+        fleet.add_service("gateway", workers=workers, has_overrides=True)
+        file = tmp_path / "fleet.json"
+        file.write_text(json.dumps({"gateway": {"site": "new"}}))
+        return partial(prepare_command(fleet, "apply --prune-unlisted --dry-run"), file, exit_code=4)
+
+    assert_linear(prepare, 10)

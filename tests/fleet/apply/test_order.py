@@ -64,6 +64,12 @@ def test_a_newly_pinned_entry_of_a_dict_keeps_its_value(apply):
     assert {state.limits["a"] for state in states} == {1}
 
 
+def test_a_promoted_entry_of_a_dict_stays_in_its_group(apply):
+    apply({"app": {"limits": {"a": 1}}, "app@edge": {"limits": {"b": 2, "c": 2}}})
+    states, _ = apply({"app": {"limits": {"a": 1, "b": 2}}, "app@edge": {"limits": {"c": 2}}})
+    assert {state.limits.get("b") for state in states} == {2}
+
+
 def test_a_forced_apply_starts_with_the_widest_scope(apply):
     states, _ = apply({"app": {"model": "large"}, "app@edge": {"model": "small"}}, "--force")
     assert [state.model for state in states] == ["default", "large", "small"]

@@ -1,0 +1,113 @@
+"""The order in which pushes are published, so that no worker gets a value only in passing.
+
+Between a scope's push and those of the scopes that it inherits from, its workers hold a mixture of old and new values.
+Each push goes after those wider ones, unless an earlier place gives a better mixture. A scope has only one push, so
+every place can be bad: for example, if it gains one override and loses another. It then goes first.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from enum import Enum, auto
+from typing import Any
+
+from msgspec import UNSET
+
+from tars_settings.fleet.apply.planned_values import PlannedValues
+from tars_settings.fleet.push.plan import PlannedPush
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.merge import overlay
+from tars_settings.protocol.names import quote_name
+
+
+class _Passing(Enum):
+    """What workers hold only between two pushes."""
+
+    VALUE = auto()
+    """A value that is neither the old nor the new one."""
+    PART_OF_ADDED_SECTION = auto()
+    PART_OF_REMOVED_SECTION = auto()
+
+
+def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[PlannedPush]:
+    """Return plans in the order of publishing. They must be sorted from the widest scope to the narrowest."""
+    old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
+    # A rank ends with infinity, so that replacing its end gives a rank just before it.
+    ranks: dict[str, tuple[float, ...]] = {}
+    for number, plan in enumerate(plans):
+        wider = sorted(ranks.keys() & snapshot.scopes_above(plan.scope), key=ranks.__getitem__)
+        successor = _Transition(snapshot, plan.scope, old, new).find_successor(wider)
+        start = ranks[successor][:-1] if successor else ()
+        ranks[plan.scope] = (*start, number, math.inf)
+    return sorted(plans, key=lambda plan: ranks[plan.scope])
+
+
+class _Transition:
+    """The way of one scope's workers from the old values to the new ones."""
+
+    def __init__(self, snapshot: FleetSnapshot, scope: str, old: PlannedValues, new: PlannedValues) -> None:
+        self._snapshot, self._scope = snapshot, scope
+        self._old, self._new = old, new
+
+    def find_successor(self, wider: Sequence[str]) -> str | None:
+        """Return which of the *wider* scopes, given in their order, this scope must precede. None if it goes last."""
+        if not wider:
+            return None
+        successor, best = None, self._count_passing([*wider, self._scope])
+        for place in reversed(range(len(wider))):
+            passing = self._count_passing([*wider[:place], self._scope, *wider[place:]])
+            if _is_earlier_better(passing, best):
+                successor, best = wider[place], passing
+        return successor
+
+    def _count_passing(self, order: Sequence[str]) -> Counter[_Passing]:
+        before, after = self._values_after(()), self._values_after(order)
+        passing = Counter[_Passing]()
+        for count in range(1, len(order)):
+            passing.update(self._find_passing(before, self._values_after(order[:count]), after))
+        return passing
+
+    def _values_after(self, pushed: Collection[str]) -> dict[str, Any]:
+        values: dict[str, Any] = {}
+        for scope in self._snapshot.scopes_above(self._scope):
+            source = self._new if scope in pushed else self._old
+            values = overlay(values, source.of(scope))
+        return values
+
+    def _find_passing(
+        self, before: Any, between: Mapping[str, Any], after: Any, prefix: str = ""
+    ) -> Iterator[_Passing]:
+        names = set(between).union(*(tree for tree in (before, after) if isinstance(tree, dict)))
+        for name in names:
+            key = prefix + quote_name(name)
+            old, passing, new = (self._get(tree, name, key) for tree in (before, between, after))
+            if passing in (old, new):
+                continue
+            if not isinstance(passing, dict):
+                yield _Passing.VALUE
+                continue
+            if not isinstance(old, dict):
+                yield _Passing.PART_OF_ADDED_SECTION
+            elif not isinstance(new, dict):
+                yield _Passing.PART_OF_REMOVED_SECTION
+            yield from self._find_passing(old, passing, new, f"{key}.")
+
+    def _get(self, tree: Any, name: str, key: str) -> Any:
+        """Return a value of a section, or the default of a dict that is not pushed: any pushed dict replaces that."""
+        value = tree.get(name, UNSET) if isinstance(tree, dict) else tree
+        if value is UNSET:
+            for part in self._snapshot._scope_schema(self._scope).schema.find(key):
+                if isinstance(part.default, dict) and not part.has_fields:
+                    return part.default
+        return value
+
+
+def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> bool:
+    if later[_Passing.VALUE]:
+        return True
+    if earlier[_Passing.VALUE]:
+        return False
+    # The wider scope's part of a section works alone, so it is the last to go and the first to come.
+    if later[_Passing.PART_OF_REMOVED_SECTION]:
+        return True
+    return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]
