@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.model.machine import FleetMachine
+from tests.model.machine import FleetMachine, count_pushes
 from tests.model.shapes import SHAPES
 
 HISTORIES = int(os.environ.get("MODEL_HISTORIES", "0"))
@@ -17,6 +17,7 @@ RELEASE_HISTORIES = 300
 
 
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.name)
+@pytest.mark.usefixtures("count_effects")
 def test_workers_hold_what_the_manual_guarantees(shape, pytestconfig):
     histories = HISTORIES or (RELEASE_HISTORIES if pytestconfig.getoption("release") else DEFAULT_HISTORIES)
     options = settings(
@@ -28,3 +29,10 @@ def test_workers_hold_what_the_manual_guarantees(shape, pytestconfig):
     )
     machine = seed(f"{shape.name} {os.environ.get('MODEL_SEED', '')}")(lambda: FleetMachine(shape))
     run_state_machine_as_test(machine, settings=options)
+
+
+def test_the_simplest_history_pushes():
+    machine = FleetMachine(SHAPES[0])
+    options = settings(max_examples=1, stateful_step_count=4, suppress_health_check=list(HealthCheck))
+    run_state_machine_as_test(lambda: machine, settings=options)
+    assert count_pushes(machine)

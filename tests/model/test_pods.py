@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from tars_settings import Fleet
+from tests.support.effects import operation
 from tests.support.pods import list_alarms, pod_fleet
 
 HISTORIES = max(3, int(os.environ.get("MODEL_HISTORIES", "0")) // 20)
@@ -30,15 +31,18 @@ class History:
         self.alarms = {}
         """Whether each deployment has a problem once no pod is online. None where the manual allows both."""
 
+    @operation(lambda self: set(self.pods.running))
     def start(self):
         deployment = self.random.choice(DEPLOYMENTS)
         self.pods.start(self._record_start(deployment), deployment)
 
+    @operation(lambda self: set(self.pods.running))
     def end(self):
         name, ending = self.random.choice(list(self.running)), self.random.choice(ENDINGS)
         self._record_end(name, ending)
         getattr(self.pods, ending)(name)
 
+    @operation(lambda self: list_alarms(self.pods.fleet))
     def wait(self):
         seconds = self.random.choice([70, 350, 700])
         self.now_s += seconds
@@ -46,6 +50,7 @@ class History:
         if seconds > REPORT_INTERVAL_S:
             self.alarms |= dict.fromkeys(self.running.values(), True)
 
+    @operation(lambda self: self.pods.fleet.values("app"))
     def push(self):
         scope, rate = self.random.choice(["app", "app@jobs"]), next(self.serial)
         result = self.pods.fleet.push(scope, {"rate": rate}, force=True)
@@ -53,12 +58,14 @@ class History:
         holders = [name for name, live in self.pods.running.items() if live.current.rate == rate]
         assert set(result.applied) == {f"app@{self.running[name]}~{name}" for name in holders}
 
+    @operation(lambda self: list_alarms(self.pods.fleet))
     def forget(self):
         fleet = self.pods.fleet
         fleet.forget(worker for worker in fleet.workers() if not worker.is_online)
         self.lost_at_s = {}
         self.alarms = {deployment: self.alarms[deployment] for deployment in self.running.values()}
 
+    @operation(lambda self: self.pods.fleet.values("app"))
     def roll_out(self):
         """One pod ends during the bake time, and another may start before or after that."""
         name, ending = self.random.choice(list(self.running)), self.random.choice(ENDINGS)
@@ -107,6 +114,7 @@ class History:
 
 
 @pytest.mark.parametrize("number", range(HISTORIES))
+@pytest.mark.usefixtures("count_effects")
 def test_pods_hold_the_pushed_values_and_operators_list_the_right_ones(number):
     random = Random(f"{number} {os.environ.get('MODEL_SEED', '')}")
     with pod_fleet() as pods:

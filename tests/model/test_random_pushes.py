@@ -100,3 +100,4 @@ def test_answers_are_true_after_random_pushes(seed: int) -> None:
                     assert all(is_in_force(look_up(used, key), value) for key, value in values.items()), (
                         f"{case}: {name}"
                     )
+        assert all(map(fleet.last_epoch, SCOPES)), "a scope has refused every push"

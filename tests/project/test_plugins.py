@@ -30,3 +30,26 @@ def run_pytest(directory, source, *arguments, **variables):
 def test_only_an_unexpected_skip_in_a_release_run_fails(tmp_path, source, environment, passes):
     result = run_pytest(tmp_path, source, "-p", "tests.support.expected_skips", TEST_NO_SKIPS=environment)
     assert (result.returncode == 0) == passes == ("unexpected skip" not in result.stdout), result.stdout
+
+
+MODEL = """
+from tests.support.effects import operation
+
+class Basket(list):
+    @operation(len)
+    def fill(self, items):
+        self += items
+
+def test_scenario():
+    Basket().fill([1])
+
+def test_generated(count_effects):
+    {step}
+"""
+
+
+@pytest.mark.parametrize(("step", "exit_code"), [("Basket().fill([1])", 0), ("Basket().fill([])", 1), ("pass", 1)])
+def test_an_operation_must_take_effect_in_a_generated_test(tmp_path, step, exit_code):
+    result = run_pytest(tmp_path, MODEL.format(step=step), "-p", "tests.support.effects", "--require-effects")
+    assert "2 passed" in result.stdout
+    assert result.returncode == exit_code

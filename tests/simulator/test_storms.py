@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulator.__main__ import fails
+from tests.simulator.__main__ import try_storm
 from tests.support.sampling import sample
 
 STORMS = 10
@@ -11,5 +11,5 @@ STORMS = 10
 
 @pytest.mark.parametrize("first", sample(range(0, 30 * STORMS, STORMS), every=8))
 def test_a_fleet_survives_storms(first: int) -> None:
-    problems = {seed: problem for seed in range(first, first + STORMS) if (problem := fails(seed))}
+    problems = {seed: problem for seed in range(first, first + STORMS) if (problem := try_storm(seed).problem)}
     assert problems == {}, "repeat one with: python -m tests.simulator --trace --seed SEED"

@@ -8,6 +8,7 @@ from random import Random
 from tars_settings import PushError
 from tests.model.aged.world import FLEET_KEY, Release
 from tests.support.command_line import TOPICS, Person
+from tests.support.effects import operation
 
 SCOPES = ("app", "app@hall", "app@spare")
 KEYS = ("rate", "depth")
@@ -29,6 +30,14 @@ class Scope:
     def record(self, revision, values):
         self.values = values
         self.past[revision] = values
+
+
+def read_worker(history):
+    return history.world.workers["hall"].current.model_dump()
+
+
+def read_trust(history):
+    return history.world.broker.retained[TOPICS.trust]
 
 
 class History:
@@ -69,6 +78,7 @@ class History:
 
     # Values
 
+    @operation(read_worker)
     def push(self):
         person = self.random.choice([self.world.owner, *self.grants])
         scope, key = self.random.choices(SCOPES, (4, 1, 1))[0], self.random.choice(KEYS)
@@ -91,6 +101,7 @@ class History:
             with self.world.fleet(self.world.owner):
                 pass  # The owner's history has every push, so only a takeover can excuse a refusal.
 
+    @operation(read_worker)
     def roll_back(self):
         """Plan a return to every revision, and carry one out."""
         possible = []
@@ -128,6 +139,7 @@ class History:
 
     # Releases
 
+    @operation(read_worker)
     def deploy(self):
         self.release = Release(self.release.number + 1)
         self._restart()
@@ -139,6 +151,7 @@ class History:
         assert SECRET not in result.output + (saved.read_text() if saved.exists() else ""), "a secret is printed"
         saved.unlink(missing_ok=True)
 
+    @operation(read_worker)
     def take_service_down(self):
         self.world.stop("hall", is_killed=self.random.random() < 0.5)
         with self.world.fleet(self.world.owner) as fleet:
@@ -154,10 +167,12 @@ class History:
 
     # Operators and keys
 
+    @operation(read_trust)
     def add_operator(self):
         person = Person(f"colleague-{next(self.serial)}", self.world.directory)
         self._grant(person, self.random.choice(["*", "*", "*", "app.rate"]))
 
+    @operation(read_trust)
     def narrow_operator(self):
         if people := [person for person, grant in self.grants.items() if grant == "*"]:
             person, grant = self.random.choice(people), self.random.choice(["app.rate", "app@hall"])
@@ -167,6 +182,7 @@ class History:
                 for scope in (self.scopes["app"], self.scopes["app@spare"]):
                     scope.excluded_at[person] = max(scope.past, default=0)
 
+    @operation(read_trust)
     def widen_operator(self):
         if people := [person for person, grant in self.grants.items() if grant != "*"]:
             self._grant(self.random.choice(people), "*")
@@ -178,6 +194,7 @@ class History:
             fleet.keys.add(person.name, key, [grant])
         self.grants[person] = grant
 
+    @operation(read_trust)
     def remove_operator(self):
         if self.grants:
             person = self.random.choice(list(self.grants))
@@ -192,10 +209,12 @@ class History:
             if person in self.scopes[name].writers:
                 self.scopes[name].taken_over_at = max(self.scopes[name].past)
 
+    @operation(read_trust)
     def rotate_root_key(self):
         with self.world.fleet(self.world.owner) as fleet:
             fleet.keys.rotate_root()
 
+    @operation(read_trust)
     def rotate_fleet_key(self):
         with self.world.fleet(self.world.owner) as fleet:
             self.world.variables[FLEET_KEY] = str(fleet.keys.rotate_read())
@@ -206,6 +225,7 @@ class History:
         self.world.variables[FLEET_KEY] = self.world.variables[FLEET_KEY].partition(",")[0]
         self._restart()
 
+    @operation(lambda self: self.spare_key)
     def connect_spare(self):
         world, status = self.world, TOPICS.status("app", "spare")
         if self.spare_key != world.variables[FLEET_KEY]:

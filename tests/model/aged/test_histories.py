@@ -12,6 +12,7 @@ HISTORIES = int(os.environ.get("MODEL_HISTORIES", "0")) // 10 or 4
 
 
 @pytest.mark.parametrize("number", range(HISTORIES))
+@pytest.mark.usefixtures("count_effects")
 def test_an_old_fleet_is_as_right_as_a_new_one(number, tmp_path):
     with World(tmp_path) as world:
         history = History(world, f"{number} {os.environ.get('MODEL_SEED', '')}")

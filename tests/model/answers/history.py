@@ -18,6 +18,7 @@ from tests.model.answers.releases import (
 from tests.model.answers.trial import Trial
 from tests.model.answers.values import SECRET_PREFIX, canonical, overlap, pushed_numbers
 from tests.model.answers.world import World
+from tests.support.effects import operation
 
 STEPS = 8
 READS_PER_STEP = 3
@@ -34,6 +35,11 @@ READS = {
 GROUPS = {"a": ("site", "canary"), "b": ("site",), "c": ("canary",), "d": ()}
 SCOPES = {"app": 6, "app@site": 3, "app@canary": 3, "app@a": 2, "app@b": 1, "app@d": 1}
 """The weight of each scope."""
+
+
+def read_revisions(history):
+    snapshot = history._world.fleet.snapshot()
+    return [snapshot.last_epoch(scope) for scope in SCOPES]
 
 
 class History:
@@ -86,6 +92,7 @@ class History:
             scope = "app" if scope == "_all" else scope
             check(self._world, scope, self._choose_key(scope, is_read=True))
 
+    @operation(read_revisions)
     def _push(self):
         scope = "_all" if self._random.random() < 0.05 else self._choose(SCOPES)
         values = self._choose_values(scope)
@@ -94,6 +101,7 @@ class History:
             self._world.temporary |= pushed_numbers(values)
         self._perform_edit(Edit(scope, values), is_temporary=is_temporary)
 
+    @operation(read_revisions)
     def _unset(self):
         scope = self._choose_pushed_scope()
         key = self._choose_key(scope, prefers_pushed=True)
@@ -107,6 +115,7 @@ class History:
         force = self._random.random() < 0.5
         self._perform(edit.scope, Push(edit, is_temporary, force, over_http=self._random.random() < 0.35))
 
+    @operation(read_revisions)
     def _roll_back(self):
         scope = self._choose_pushed_scope()
         options = [()]
@@ -114,6 +123,7 @@ class History:
             options += [(str(push.epoch),), ("--to", str(push.epoch))]
         self._perform(scope, Rollback(scope, self._random.choice(options)))
 
+    @operation(read_revisions)
     def _apply(self):
         desired = {}
         for _ in range(self._random.choice([1, 1, 2])):
@@ -127,10 +137,12 @@ class History:
         self._last_scope = scope
         Trial(self._world, self._random).perform(change)
 
+    @operation(lambda self: [self._world.fleet.snapshot().values(scope) for scope in SCOPES])
     def _expire(self):
         self._log.append("let all TTLs expire")
         self._world.fleet.advance(TTL_S)
 
+    @operation(lambda self: [(it.is_running, it.release) for it in self._world.applications])
     def _disturb(self):
         """Take one application offline, bring one back, or deploy the other release to it."""
         world, application = self._world, self._random.choice(self._world.applications)

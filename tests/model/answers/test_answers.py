@@ -13,6 +13,7 @@ PARTS = 4
 
 
 @pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.usefixtures("count_effects")
 def test_an_answer_is_true_of_every_worker_or_names_the_exceptions(part):
     for number in range(part, HISTORIES, PARTS):
         History(f"{os.environ.get('MODEL_SEED', '')}/{number}").run()

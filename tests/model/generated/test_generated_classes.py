@@ -14,12 +14,15 @@ from hypothesis.stateful import run_state_machine_as_test
 from tests.model.generated.generator import generate_shape
 from tests.model.generated.reads import check_reads
 from tests.model.hosts import Host, holds, to_key
-from tests.model.machine import CHOICES, SMALL_HOST, FleetMachine
+from tests.model.machine import CHOICES, SMALL_HOST, FleetMachine, count_pushes
 from tests.support.command_line import Person
+from tests.support.effects import operation
 
 CLASSES = int(os.environ.get("MODEL_CLASSES", "0")) or 12
 SEEDS = [f"{os.environ.get('MODEL_SEED', '')}-{number}" for number in range(CLASSES)]
 EPISODES = 3
+
+pytestmark = pytest.mark.usefixtures("count_effects")
 
 
 @contextmanager
@@ -38,6 +41,7 @@ class Episodes(FleetMachine):
 
     note = staticmethod(print)
 
+    @operation(count_pushes)
     def run(self, random, operator):
         before = {name: state.comparable for name, state in self.states.items()}
         keys = list(self.shape.keys)
@@ -54,6 +58,7 @@ class Episodes(FleetMachine):
             self._push(scope, [(keys.index(field), None, 0)], 0, force=True)
         assert {name: state.comparable for name, state in self.states.items()} == before, "an unset did not restore"
 
+    @operation(count_pushes)
     def replace_and_reorder(self, text):
         """Push a dict of two entries as a whole, and then the same entries in reverse order."""
         number, key = list(self.shape.keys).index(text), to_key(text)

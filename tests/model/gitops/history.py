@@ -8,6 +8,7 @@ from tests.model.gitops.repository import Repository
 from tests.model.gitops.site import Site
 from tests.model.gitops.trees import delete, list_paths, look_up, nest, overlay
 from tests.model.gitops.trial import Trial
+from tests.support.effects import operation
 
 COMMITS = 10
 
@@ -51,6 +52,7 @@ class History:
             places += [(scope, name, field) for name, field in SECRET_FIELDS.items() if name in inherited]
         return places
 
+    @operation(lambda self: self._site.read_workers())
     def _push_secret(self, secret):
         scope, *path = self._random.choice(self._list_places_for_secrets())
         self._secrets = overlay(self._secrets, nest((scope, *path), secret))

@@ -10,6 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from tests.model.rollouts.applications import WORK, Fault, Kind
 from tests.model.rollouts.trial import STEPS_PER_STAGE, Action, Faults, Script, roll_out
 from tests.model.rollouts.world import World
+from tests.support.effects import operation
 
 CANARIES = ("west-1", "west-2", "east-1", "east-2")
 SEQUENCES = (
@@ -57,6 +58,14 @@ def scripts(events, requests_until_kill=st.just(math.inf)):  # noqa: B008 - a st
     )
 
 
+def read_revisions(machine):
+    return machine.world.last_revisions()
+
+
+def read_health(machine):
+    return [(it.is_running, it.is_hung, it.has_problem) for it in machine.world.applications]
+
+
 class RolloutMachine(RuleBasedStateMachine):
     """No precondition may depend on how a rollout has ended, because Hypothesis needs the same draws on a replay.
 
@@ -74,55 +83,69 @@ class RolloutMachine(RuleBasedStateMachine):
             self.world.close()
 
     @rule(script=scripts(faults))
+    @operation(read_revisions)
     def roll_out_with_faults(self, script):
         self._roll_out(script)
 
     @precondition(lambda self: any(application.kind is Kind.POOL for application in self.world.applications))
     @rule(script=scripts(pool_faults))
+    @operation(read_revisions)
     def roll_out_while_pools_change(self, script):
         self._roll_out(script)
 
     @rule(script=scripts(st.builds(Faults, targets, work) | pool_faults), requires_work=st.booleans())
+    @operation(read_revisions)
     def roll_out_with_work(self, script, requires_work):
         self._roll_out(replace(script, requires_work=requires_work))
 
     @rule(script=scripts(faults | st.sampled_from(Action)))
+    @operation(read_revisions)
     def roll_out_beside_another_operator(self, script):
         self._roll_out(script)
 
     @rule(script=scripts(faults, st.integers(0, MAX_REQUESTS)))
+    @operation(read_revisions)
     def roll_out_until_killed(self, script):
         self._roll_out(script)
 
     @rule(key=keys, canary=targets, step=steps, failure=failures, repeat=scripts(faults))
+    @operation(read_revisions)
     def fail_and_repeat(self, key, canary, step, failure, repeat):
         self._roll_out(Script(key, events={step: Faults(canary, (failure,))}))
         self._roll_out(repeat)
 
     @rule(faults=faults)
+    @operation(read_health)
     def inflict(self, faults):
         self.world.inflict(faults.target, *faults.faults)
 
     @rule()
+    @operation(read_health)
     def repair(self):
         """Without this, few rollouts late in a history would have healthy canaries."""
         for name in CANARIES:
             self.world.inflict(name, Fault.RETURN, Fault.CLEAR_PROBLEM, Fault.CHILD_STARTS)
+        if not any(self.world.last_revisions()):  # Hypothesis's simplest history has only this rule.
+            self._roll_out(Script())
 
     @rule(key=keys)
+    @operation(read_revisions)
     def push(self, key):
         self.world.push(key)
 
     @rule()
+    @operation(read_revisions)
     def roll_back(self):
         self.world.roll_back()
 
     @rule(position=st.sampled_from([0, -1]))
+    @operation(read_revisions)
     def abort(self, position):
         if rollouts := self.world.ledger.in_effect():
             self.world.abort(rollouts[position])
 
     @rule(seconds=st.sampled_from([1, 350, 900]))
+    @operation(lambda self: self.world.ledger.now_s)
     def wait(self, seconds):
         self.world.wait(seconds)
 

@@ -15,6 +15,7 @@ PARTS = 2
 
 
 @pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.usefixtures("count_effects")
 def test_a_value_passes_a_stage_only_on_positive_evidence(part):
     options = settings(
         max_examples=-(-(HISTORIES or 8) // PARTS),

@@ -73,12 +73,12 @@ class World:
 
     def roll_back(self):
         """Roll back the service without a revision. Return whether that was allowed."""
-        revisions = self._last_revisions()
+        revisions = self.last_revisions()
         try:
             self.fleet.roll_back("app")
         except PushError:
             assert not self.ledger.must_allow_rollback(), "a rollback was refused without a reason"
-            assert self._last_revisions() == revisions, "a refused rollback has published something"
+            assert self.last_revisions() == revisions, "a refused rollback has published something"
             self.check()
             return False
         assert not self.ledger.must_refuse_rollback(), "a rollback ignored a rollout"
@@ -128,5 +128,5 @@ class World:
                 application.suffer(Fault.RETURN, self.fleet)
                 self.advance(REPAIR_S)
 
-    def _last_revisions(self):
+    def last_revisions(self):
         return [self.fleet.last_epoch(scope) for scope in ("app", "app@west", "app@east")]
