@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from tars_settings.connection.fork import process_lock
 from tars_settings.limits import MAX_STATUS_ITEMS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.live.binding import Binding
-from tars_settings.live.callback import Call, Callback
+from tars_settings.live.callback import Callback, FinishedCall
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.store import JournalStore
 from tars_settings.settings.model import Settings
@@ -25,7 +25,7 @@ class _Trigger(NamedTuple):
 class _Failure(NamedTuple):
     """A call that failed, with a report for each push that triggered it."""
 
-    call: Call
+    call: FinishedCall
     reports: list[Refusal]
 
 
@@ -102,7 +102,7 @@ class TriggeredCalls:
         return bool(self._awaited)
 
 
-def _describe_failure(callback: Callback[Any], call: Call, trigger: _Trigger) -> list[Refusal]:
+def _describe_failure(callback: Callback[Any], call: FinishedCall, trigger: _Trigger) -> list[Refusal]:
     """Return a report for each push of an update, the latest first. An expired override, for example, has none."""
     message = f"{callback.subject} {call.failure}"[:MAX_STATUS_TEXT_LENGTH]
     reports = []

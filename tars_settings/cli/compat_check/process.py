@@ -48,7 +48,7 @@ class Request(NamedTuple):
     variables: Sequence[str]
 
 
-class Failure(NamedTuple):
+class CheckFailure(NamedTuple):
     """Why the child cannot check the release."""
 
     message: str
@@ -84,7 +84,7 @@ def check_in_child(
             child.stdin.close()
     if message is None:
         raise UsageError(f"{names} cannot be loaded: the process that imports it exited or crashed")
-    if isinstance(message, Failure):
+    if isinstance(message, CheckFailure):
         raise ConfigurationError(message.message) if message.is_configuration else UsageError(message.message)
     findings: Findings = message
     return findings

@@ -10,7 +10,7 @@ from tars_settings.text import list_names, plural
 MAX_NAMES = 3
 
 
-class Subject(NamedTuple):
+class NounPhrase(NamedTuple):
     """The workers that a sentence is about."""
 
     text: str
@@ -50,39 +50,39 @@ class WorkerNames:
         name = format_worker(scope)
         return (name.partition("@")[2] or name) if len(self._services) == 1 else name
 
-    def describe_group(self, scope: str, count: int, unconfirmed: int = 0) -> Subject:
+    def describe_group(self, scope: str, count: int, unconfirmed: int = 0) -> NounPhrase:
         """Return the subject for *count* workers that are affected because they belong to this service or group."""
         detail = plural(count, "worker") + (f", {unconfirmed:,} of them unconfirmed" if unconfirmed else "")
-        return Subject(self.shorten(scope), is_plural=False, detail=detail, is_by_group=True)
+        return NounPhrase(self.shorten(scope), is_plural=False, detail=detail, is_by_group=True)
 
-    def describe_scopes(self, scopes: Sequence[str]) -> Subject:
+    def describe_scopes(self, scopes: Sequence[str]) -> NounPhrase:
         """Return the subject for groups and workers that may have no known members."""
-        return Subject(_join(scopes), is_plural=len(scopes) > 1)
+        return NounPhrase(_join(scopes), is_plural=len(scopes) > 1)
 
-    def describe(self, names: Collection[str], *, by_group: bool = True) -> Subject:
+    def describe(self, names: Collection[str], *, by_group: bool = True) -> NounPhrase:
         """Return the subject for some workers. A group is the subject only if all of its workers are among them."""
         distinct = set(names)
         ordered = sorted(distinct)
         count = plural(len(distinct), "worker")
         is_many = len(distinct) > MAX_NAMES
         if len(distinct) == 1:
-            return Subject(format_worker(ordered[0]), is_plural=False)
+            return NounPhrase(format_worker(ordered[0]), is_plural=False)
         if is_many and distinct == self._workers.keys():
-            return Subject(f"all {count}", is_plural=True)
+            return NounPhrase(f"all {count}", is_plural=True)
         if is_many and distinct == self._online:
-            return Subject(f"all {plural(len(distinct), 'online worker')}", is_plural=True)
+            return NounPhrase(f"all {plural(len(distinct), 'online worker')}", is_plural=True)
         if by_group:
             subject = self._describe_by_group(distinct)
             if subject is not None:
                 return subject
-        return Subject(count, is_plural=True, detail=list_names(list(map(self.shorten, ordered)), MAX_NAMES))
+        return NounPhrase(count, is_plural=True, detail=list_names(list(map(self.shorten, ordered)), MAX_NAMES))
 
-    def _describe_by_group(self, names: set[str]) -> Subject | None:
+    def _describe_by_group(self, names: set[str]) -> NounPhrase | None:
         """Return the subject for workers that fill groups, or for many workers that are all in a few groups."""
         count = plural(len(names), "worker")
         if groups := self._find_filled_groups(names):
             text = _join([self.shorten(group) for group in groups])
-            return Subject(text, is_plural=len(groups) > 1, detail=count, is_by_group=True)
+            return NounPhrase(text, is_plural=len(groups) > 1, detail=count, is_by_group=True)
         if len(names) <= MAX_NAMES:
             return None
         counts = self._count_by_group(names)
@@ -90,9 +90,9 @@ class WorkerNames:
             return None
         if len(counts) == 1:
             (group,) = counts
-            return Subject(f"{count} in {group}", is_plural=True)
+            return NounPhrase(f"{count} in {group}", is_plural=True)
         detail = ", ".join(f"{number:,} in {group}" for group, number in counts.items())
-        return Subject(count, is_plural=True, detail=detail)
+        return NounPhrase(count, is_plural=True, detail=detail)
 
     def describe_members(self, names: Collection[str]) -> str:
         """Return a text such as `3 workers in lyon` if the workers fill groups, or are many in one. Otherwise empty."""
