@@ -33,7 +33,7 @@ JITTER_S = 15
 WRONG_CLOCK_S = 86_400
 """A timestamp that is further than this in the future, or before the fleet's creation, comes from a wrong clock."""
 NEW_FLEET_S = 600
-"""Until a fleet reaches this age, each scope starts with the epochs 1, 2 and 3."""
+"""Until a fleet reaches this age, a scope's first epoch is 1. Later ones count the seconds since that push."""
 
 
 def last_epoch(journals: Collection[Journal]) -> int:
