@@ -4,7 +4,8 @@ import pytest
 
 from tars_settings import Settings, fetch, join
 from tars_settings.integrations.wsgi import SettingsMiddleware
-from tars_settings.live import empty_start, live
+from tars_settings.live import live
+from tests.support.worker_internals import forget_empty_starts
 
 
 class App(Settings, service="app"):
@@ -33,7 +34,7 @@ def start(request, monkeypatch, caplog):
     monkeypatch.setattr(live, "CACHED_WAIT_S", 0.1)
 
     def start():
-        monkeypatch.setattr(empty_start, "_warned", set())
+        forget_empty_starts(monkeypatch)
         caplog.clear()
         return request.param(), caplog.text.count("app starts without pushed values")
 

@@ -3,7 +3,7 @@
 import threading
 
 from tars_settings import Fleet
-from tars_settings.fleet.observer import Departure
+from tars_settings.fleet.observer import Departure, Observer
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.protocol.events import CatchUpRequested, TimerElapsed
 from tars_settings.protocol.journal import Delta
@@ -15,6 +15,17 @@ def publish_deltas(fleet: Fleet, scope: str, *deltas: Delta) -> None:
     fleet.snapshot(scope)
     write_journal(fleet._session.observer, fleet.config.writer_key, scope, deltas)
     fleet.refresh()
+
+
+def get_observer(fleet: Fleet) -> Observer:
+    """Return the observer of an open fleet, which also has its client."""
+    return fleet._session.observer
+
+
+def skip_validation(monkeypatch) -> None:
+    """Let pushes pass validation without `--force`."""
+    monkeypatch.setattr("tars_settings.fleet.push.plan._check_schemas", lambda *_: None)
+    monkeypatch.setattr("tars_settings.fleet.push.plan.preflight", lambda *_: ())
 
 
 def departures(fleet: Fleet) -> list[Departure]:

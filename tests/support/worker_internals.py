@@ -5,9 +5,13 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from tars_settings import Live
 from tars_settings.connection.fork import clients
-from tars_settings.live import fetch_handover
+from tars_settings.live import empty_start, fetch_handover
+from tars_settings.live.reports import query_responder
+from tars_settings.live.work import shared_counts
 from tars_settings.live.worker import FrozenWorker
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import CatchUpRequested, Disconnected
@@ -78,6 +82,21 @@ def wait_until_reported(live: Live[Any]) -> None:
 def forget_own_stale_starts() -> None:
     """Make `fetch` treat the stale starts of this process as those of an earlier one."""
     fetch_handover._own_stale_starts.clear()
+
+
+def forget_empty_starts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the next start without pushed values warn again, as in a new process."""
+    monkeypatch.setattr(empty_start, "_warned", set())
+
+
+def forget_reserved_pools(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Drop the shared counts that earlier tests have reserved."""
+    monkeypatch.setattr(shared_counts, "_reserved", [])
+
+
+def break_responses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make workers raise an exception while they respond to a query for their values."""
+    monkeypatch.setattr(query_responder, "_list_effective_values", lambda *_, **__: 1 / 0)
 
 
 def close_frozen_workers() -> None:

@@ -8,6 +8,7 @@ import pytest
 from tars_settings import Settings
 from tars_settings.fleet.fleet import Fleet
 from tests.support.command_line import OldSttSettings
+from tests.support.operators import skip_validation
 from tests.support.sampling import sample
 
 pytestmark = pytest.mark.in_memory
@@ -77,8 +78,7 @@ def test_a_forced_apply_starts_with_the_widest_scope(apply):
 
 def test_json_lists_the_pushes_up_to_a_failed_one(ann, join, tmp_path, monkeypatch):
     join("attic", OldSttSettings), join("kitchen", TARS_SETTINGS_GROUPS="edge")
-    monkeypatch.setattr("tars_settings.fleet.push.plan._check_schemas", lambda *_: None)
-    monkeypatch.setattr("tars_settings.fleet.push.plan.preflight", lambda *_: ())
+    skip_validation(monkeypatch)
     (tmp_path / "fleet.yaml").write_text("stt-worker: {vad_threshold: 0.9}\nstt-worker@edge: {vad_threshold: 0.5}")
     result = ann.run("apply", tmp_path / "fleet.yaml", "--json")
     pushes = [(line["scope"], line["is_ok"]) for line in map(json.loads, result.stdout.splitlines())]

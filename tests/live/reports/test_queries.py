@@ -1,7 +1,5 @@
 """What a worker tells an operator about its values, and about a push that it has not received yet."""
 
-from unittest.mock import patch
-
 import pytest
 from msgspec import UNSET
 from pydantic import Field, SecretStr
@@ -12,7 +10,9 @@ from tars_settings.fleet import queries
 from tars_settings.live.reports import query_responder
 from tars_settings.protocol.query import Query
 from tars_settings.protocol.trust import Writer
+from tests.support.operators import get_observer
 from tests.support.waiting import wait_until
+from tests.support.worker_internals import break_responses
 
 
 class App(Settings, service="app", env_prefix="APP_"):
@@ -143,8 +143,9 @@ def test_a_worker_validates_and_reveals_nothing_for_an_operator_without_a_grant(
 
 def test_a_query_that_fails_is_logged_and_the_next_one_is_answered(tars_fleet, caplog):
     tars_fleet.join(App)
-    with Fleet() as other, patch.object(query_responder, "_list_effective_values", side_effect=ZeroDivisionError):
-        queries.ask(other._open_session.observer, other.config.writer_key, other.workers(), timeout_s=0.01)
+    with Fleet() as other, pytest.MonkeyPatch.context() as patches:
+        break_responses(patches)
+        queries.ask(get_observer(other), other.config.writer_key, other.workers(), timeout_s=0.01)
         wait_until(lambda: "failed to respond" in caplog.text)
     caplog.clear()
     assert ask(tars_fleet)["rate"].value == 1

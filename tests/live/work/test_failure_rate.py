@@ -2,10 +2,10 @@
 
 import pytest
 
-from tars_settings.live.work import shared_counts
 from tars_settings.live.work.failure_rate import FailureRate
 from tars_settings.live.work.shared_counts import Window, claim_pool, reserve_pools
 from tests.support.processes import run_in_child
+from tests.support.worker_internals import forget_reserved_pools
 
 
 class Service:
@@ -103,7 +103,7 @@ def test_a_push_every_four_seconds_hides_nothing():
 
 @pytest.mark.posix
 def test_a_process_sees_the_failures_of_a_sibling_in_whatever_order_each_claims_its_counts(monkeypatch):
-    monkeypatch.setattr(shared_counts, "_reserved", [])
+    forget_reserved_pools(monkeypatch)
     reserve_pools()
     run_in_child(lambda: Service(claim_pool("Api").claim_subject("requests").window).run(10, bad=1))
     other, first, second = map(claim_pool, ["Other", "Api", "Api"])
