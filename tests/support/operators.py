@@ -36,10 +36,11 @@ def departures(fleet: Fleet) -> list[Departure]:
 def finish_an_earlier_catch_up_first(client) -> None:
     """Leave a client's next events queued until the caller waits for something, and another catch-up has ended."""
     is_holding, is_caller_waiting = threading.Event(), threading.Event()
-    real_wait = client.signal.wait
+    caller, real_wait = threading.current_thread(), client.signal.wait
 
     def wait(*arguments):
-        is_caller_waiting.set()
+        if threading.current_thread() is caller:
+            is_caller_waiting.set()
         return real_wait(*arguments)
 
     def other_events():

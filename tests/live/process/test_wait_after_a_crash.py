@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from tars_settings import Settings, join
 from tars_settings.connection.notifier import Notifier
 from tars_settings.live.process import ending
-from tests.support.expired_waits import record_expired_waits
+from tests.support.expired_waits import record_expired_waits, replace_own_waits
 from tests.support.worker_mishaps import stop_completely
 
 WAIT_S = 0.01
@@ -60,10 +60,8 @@ def test_a_later_class_still_waits_for_a_required_value(monkeypatch):
 
     timeouts_s = []
     monkeypatch.setattr("tars_settings.live.live.MAX_STARTUP_WAIT_S", float("inf"))
-    with join(Api), monkeypatch.context() as patches:
-        patches.setattr(Notifier, "wait", give_up)
-        with pytest.raises(ValidationError, match="realm"):
-            join(Login).start()
+    with join(Api), replace_own_waits(give_up), pytest.raises(ValidationError, match="realm"):
+        join(Login).start()
     assert timeouts_s == [float("inf")]
 
 
