@@ -230,3 +230,14 @@ def test_the_systemd_unit_stores_settings_in_its_state_directory() -> None:
     unit.read_string(read_file("run/deployment.rst", "stt-worker.service"))
     service = unit["Service"]
     assert service["Environment"] == f"TARS_SETTINGS_STATE_DIR=/var/lib/{service['StateDirectory']}"
+
+
+def test_no_service_of_the_manifest_sets_a_likely_variable() -> None:
+    """Kubernetes gives every pod NAME_PORT for each Service, and a class may have a field such as `broker_port`."""
+    objects = yaml.safe_load_all((DOCS / "examples/stt-worker.yaml").read_text())
+    assert [it["metadata"]["name"] for it in objects if it["kind"] == "Service"] == ["settings-broker"]
+
+
+def test_each_bridge_uses_mqtt_5_which_keeps_the_expiry_of_pods() -> None:
+    page = (DOCS / "run/high-availability.rst").read_text()
+    assert page.count("\n   connection ") == page.count("\n   bridge_protocol_version mqttv50") == 2

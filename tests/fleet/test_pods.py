@@ -4,6 +4,7 @@ import pytest
 
 from tars_settings import ConfigurationError
 from tars_settings.config import resolve_config
+from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol.events import Disconnected
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import TOPICS, Person
@@ -151,3 +152,13 @@ def test_the_hint_for_a_lost_pod_keeps_the_alarms_of_other_services(pods, ann):
     assert "`tars-settings status app --forget`" in ann.type("status", "app", exit_code=1)
     assert ann.read("status", "app", "--forget")["forgotten"] == ["app@web~0", "app@web~a"]
     assert "gateway@attic" in ann.type("status", exit_code=1)
+
+
+@pytest.mark.parametrize(("ending", "alarms"), [("crash", {"cron~0": True}), ("stop", {})])
+def test_a_job_that_ends_before_its_first_status_leaves_a_placeholder_only_for_a_crash(monkeypatch, ending, alarms):
+    monkeypatch.setattr(LocalWorker, "pending_messages", lambda _: ())
+    with pod_fleet() as pods:
+        pods.start("a", "cron")
+        getattr(pods, ending)("a")
+        pods.wait(700)
+        assert list_alarms(pods.fleet) == alarms
