@@ -49,6 +49,8 @@ class SttSettings(Settings, service="stt-worker", env_prefix="ROWS_"):
     tools: list[Tool] = Field([Tool(name="weather")], description="Tools that the model may call")
     extra: Any = {"a": [1]}
     channels: set[Literal["voice", "chat", "email"]] = {"voice"}
+    flags: dict[str, bool] = {"new_cart": False, "search": True}
+    origins: list[str] = ["https://shop.example.com", "https://admin.example.com"]
     retry: Retry = Retry()
     log_level: str = "INFO"
 
@@ -306,3 +308,28 @@ def test_keep_mine_keeps_the_entries_of_another_operator(page: Page, fleet: InMe
     assert workers.current.headers == {"x": "mine", "y": "2", "token": "open-sesame"}
     assert workers.current.traits == {"humor": 1, "id": BIG, "10": 1, "new": BIG}
     assert workers.current.extra == {"a": {"b": 2, "c": [BIG]}}
+
+
+@pytest.mark.parametrize(("width", "scheme"), SCREENS)
+def test_boolean_entries_are_switches(page: Page, workers: Any, width: int, scheme: str) -> None:
+    set_screen(page, width, scheme)
+    expect(page.get_by_role("switch", name="flags.search")).to_be_checked()
+    page.get_by_role("switch", name="flags.new_cart").press("Space")
+    page.get_by_label("New entry in flags").press_sequentially("chat\n")
+    expect(page.get_by_role("switch", name="flags.chat")).to_be_focused()
+    page.keyboard.press("Shift+Tab")
+    page.keyboard.press("Shift+Tab")
+    page.keyboard.press("Space")
+    push_and_wait(page)
+    assert workers.current.flags == {"new_cart": True, "search": False, "chat": False}
+
+
+@pytest.mark.parametrize(("width", "scheme"), SCREENS)
+def test_a_list_of_urls_uses_the_whole_row(page: Page, workers: Any, width: int, scheme: str) -> None:
+    set_screen(page, width, scheme)
+    field = control(page, "origins")
+    assert field.bounding_box()["width"] > 0.8 * row(page, "origins").bounding_box()["width"]
+    field.press("Control+End")
+    page.keyboard.type("\nb")
+    push_and_wait(page)
+    assert workers.current.origins[1:] == ["https://admin.example.com", "b"]
