@@ -82,3 +82,14 @@ def test_a_failing_log_stops_no_update(tars_fleet, live, monkeypatch, part):
     assert [it.key for it in tars_fleet.push("app", {"size": "large"}, force=True).refused] == ["size"]
     assert tars_fleet.push("app", {"rate": 3}).is_ok
     assert live.current.rate == 3
+
+
+def test_logging_a_deprecated_field_emits_no_warning(tars_fleet, caplog, recwarn):
+    class Old(Settings, service="old"):
+        hosts: list[str] = Field(default=["a"], deprecated=True)
+
+    caplog.set_level(logging.INFO, "tars_settings")
+    tars_fleet.join(Old)
+    revision = tars_fleet.push("old", {"hosts": ["b"]}).epoch
+    assert logged(caplog) == [("old", revision, ["hosts"])]
+    assert [warning for warning in recwarn if warning.category is DeprecationWarning] == []
