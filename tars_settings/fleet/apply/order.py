@@ -3,6 +3,9 @@
 Between a scope's push and those of the scopes that it inherits from, its workers hold a mixture of old and new values.
 Each push goes after those wider ones, unless an earlier place gives a better mixture. A scope has only one push, so
 every place can be bad: for example, if it gains one override and loses another. It then goes first.
+
+Settings can depend on each other in ways that no schema shows. So if two places are equally good, a scope precedes a
+change that it newly overrides, and its removals precede those of a wider scope.
 """
 
 import math
@@ -14,10 +17,10 @@ from typing import Any
 from msgspec import UNSET
 
 from tars_settings.fleet.apply.planned_values import PlannedValues
-from tars_settings.fleet.push.plan import PlannedPush
+from tars_settings.fleet.push.plan import PlannedPush, with_current_names
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.merge import overlay
-from tars_settings.protocol.names import quote_name
+from tars_settings.protocol.merge import look_up, overlay
+from tars_settings.protocol.names import KeySet, quote_name
 
 
 class _Passing(Enum):
@@ -32,33 +35,45 @@ class _Passing(Enum):
 def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[PlannedPush]:
     """Return plans in the order of publishing. They must be sorted from the widest scope to the narrowest."""
     old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
+    by_scope = {plan.scope: plan for plan in plans}
     # A rank ends with infinity, so that replacing its end gives a rank just before it.
     ranks: dict[str, tuple[float, ...]] = {}
     for number, plan in enumerate(plans):
-        wider = sorted(ranks.keys() & snapshot.scopes_above(plan.scope), key=ranks.__getitem__)
-        successor = _Transition(snapshot, plan.scope, old, new).find_successor(wider)
-        start = ranks[successor][:-1] if successor else ()
-        ranks[plan.scope] = (*start, number, math.inf)
+        above = snapshot.scopes_above(plan.scope)
+        wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
+        if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
+            # Of the pushes with the same successor, the wider ones come first, and equals in reverse.
+            ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
+        else:
+            ranks[plan.scope] = (number, math.inf)
     return sorted(plans, key=lambda plan: ranks[plan.scope])
 
 
 class _Transition:
     """The way of one scope's workers from the old values to the new ones."""
 
-    def __init__(self, snapshot: FleetSnapshot, scope: str, old: PlannedValues, new: PlannedValues) -> None:
-        self._snapshot, self._scope = snapshot, scope
+    def __init__(self, snapshot: FleetSnapshot, plan: PlannedPush, old: PlannedValues, new: PlannedValues) -> None:
+        self._snapshot, self._plan, self._scope = snapshot, plan, plan.scope
         self._old, self._new = old, new
 
-    def find_successor(self, wider: Sequence[str]) -> str | None:
-        """Return which of the *wider* scopes, given in their order, this scope must precede. None if it goes last."""
+    def find_successor(self, wider: Sequence[PlannedPush]) -> PlannedPush | None:
+        """Return which of the *wider* pushes, given in their order, this one must precede. None if it goes last."""
         if not wider:
             return None
-        successor, best = None, self._count_passing([*wider, self._scope])
+        scopes = [plan.scope for plan in wider]
+        successor, best = None, self._count_passing([*scopes, self._scope])
         for place in reversed(range(len(wider))):
-            passing = self._count_passing([*wider[:place], self._scope, *wider[place:]])
-            if _is_earlier_better(passing, best):
+            passing = self._count_passing([*scopes[:place], self._scope, *scopes[place:]])
+            if _is_earlier_better(passing, best) or (passing == best and self._wins_tie(wider[place])):
                 successor, best = wider[place], passing
         return successor
+
+    def _wins_tie(self, wider: PlannedPush) -> bool:
+        if not self._plan.changes.values:
+            return not wider.changes.values
+        changed = KeySet(with_current_names(self._snapshot, wider).keys)
+        overridden = changed.overlapping(with_current_names(self._snapshot, self._plan).values)
+        return any(look_up(self._old.of(self._scope), key) is UNSET for key in overridden)
 
     def _count_passing(self, order: Sequence[str]) -> Counter[_Passing]:
         before, after = self._values_after(()), self._values_after(order)

@@ -19,6 +19,7 @@ LAYOUTS = list(product([True, False], repeat=len(SCOPES)))
 
 
 class App(Settings, service="app"):
+    provider: str = "a"
     model: str = "default"
     limits: dict[str, int] = {}
 
@@ -26,7 +27,7 @@ class App(Settings, service="app"):
 @pytest.fixture
 def apply(ann, join, tmp_path, monkeypatch):
     """Applies sections by scope. Returns the worker's settings after each push, and the scopes of the JSON lines."""
-    live, states, publish = join("kitchen", App, TARS_SETTINGS_GROUPS="edge"), [], Fleet.publish_plan
+    live, states, publish = join("kitchen", App, TARS_SETTINGS_GROUPS="edge,gpu"), [], Fleet.publish_plan
 
     def publish_and_look(*arguments, **options):
         result = publish(*arguments, **options)
@@ -69,6 +70,17 @@ def test_a_promoted_entry_of_a_dict_stays_in_its_group(apply):
     apply({"app": {"limits": {"a": 1}}, "app@edge": {"limits": {"b": 2, "c": 2}}})
     states, _ = apply({"app": {"limits": {"a": 1, "b": 2}}, "app@edge": {"limits": {"c": 2}}})
     assert {state.limits.get("b") for state in states} == {2}
+
+
+def test_a_group_that_repeats_a_changed_value_switches_in_one_step(apply):
+    apply({"app@edge": {"model": "a2"}})
+    states, _ = apply({"app": {"provider": "b", "model": "b1"}, "app@edge": {"provider": "b", "model": "b2"}})
+    assert {(state.provider, state.model) for state in states} == {("a", "a2"), ("b", "b2")}
+
+
+def test_new_overrides_of_two_groups_are_pushed_in_reverse_order_of_their_names(apply):
+    states, _ = apply({"app": {"model": "a"}, "app@edge": {"model": "b"}, "app@gpu": {"model": "c"}})
+    assert {state.model for state in states} == {"default", "c"}
 
 
 def test_a_forced_apply_starts_with_the_widest_scope(apply):
