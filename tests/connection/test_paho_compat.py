@@ -7,6 +7,7 @@ import pytest
 
 from tars_settings import Settings, join
 from tests.support.fleets import BrokerFleet
+from tests.support.waiting import wait_for_worker
 
 pytestmark = pytest.mark.usefixtures("short_waits")
 
@@ -29,6 +30,7 @@ def test_a_program_with_asyncio_mqtt_keeps_its_messages_while_it_follows_the_fle
             client.messages() as messages,
         ):
             assert await live.wait_until_ready_async(30)
+            await asyncio.to_thread(wait_for_worker, operator, "stt-worker")
             changes = live.watch()
             await client.subscribe("robot/#")
             for volume in (6, 7):
