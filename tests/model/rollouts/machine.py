@@ -74,7 +74,7 @@ class RolloutMachine(RuleBasedStateMachine):
 
     world = None
 
-    @initialize(kinds=kinds)
+    @initialize(kinds=kinds | kinds.map(lambda others: others | {"west-2": Kind.POOL}))
     def start(self, kinds):
         self.world = World(kinds)
 
@@ -139,8 +139,13 @@ class RolloutMachine(RuleBasedStateMachine):
         self.world.roll_back()
 
     @rule(position=st.sampled_from([0, -1]))
-    @operation(read_revisions)
     def abort(self, position):
+        if not self.world.ledger.in_effect():
+            self._roll_out(Script(events={0: Action.KILL_OPERATOR}))
+        self._abort(position)
+
+    @operation(read_revisions)
+    def _abort(self, position):
         if rollouts := self.world.ledger.in_effect():
             self.world.abort(rollouts[position])
 
