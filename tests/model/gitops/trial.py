@@ -10,7 +10,7 @@ import re
 from copy import deepcopy
 from itertools import permutations
 
-from tests.model.gitops.application import GROUP, SCOPES, SECRET_FIELDS, WORKERS
+from tests.model.gitops.application import ALL, GROUP, SCOPES, SECRET_FIELDS, WORKERS
 from tests.model.gitops.limits import Limit, can_stay, find_unsupported
 from tests.model.gitops.trees import MISSING, delete, find_differences, list_paths, look_up, nest, overlay
 
@@ -95,6 +95,8 @@ class Trial:
             self.limits.add(Limit.LATE_REFUSAL)
         elif self._predict(self.pushed_scopes) is None and self._predict(self.pushed_scopes[-1:]) is not None:
             self.limits.add(Limit.INVALID_ONLY_TOGETHER)
+        elif self._predict() is None and not can_stay(self._site.application, {ALL: self._old.get(ALL, {})}):
+            self.limits.add(Limit.UNCOVERED_VALUE)
         else:
             self.violations.add("published, then rejected")
 
