@@ -163,7 +163,8 @@ def test_pushes_during_a_long_hang_of_the_standby_survive(tmp_path: Path) -> Non
         time.sleep(HANG_S)
         cluster.nodes[1].resume()
         time.sleep(SWAP_S)
-        assert cluster.nodes[1].log.count("New bridge connected") > 1, "the bridge has outlasted the hang"
+        # The ID of the bridge ends with the name of its connection.
+        assert cluster.nodes[1].log.count(".two (") > 1, "the bridge has outlasted the hang"
         assert_fleet_recovers(trial)
 
 
