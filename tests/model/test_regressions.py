@@ -71,6 +71,17 @@ def test_a_push_names_the_overriding_value_that_the_worker_has_accepted(fleet):
     assert [it.message for it in result.stronger] == ["1, the value of app@east"]
 
 
+def test_a_push_names_the_overriding_value_after_a_rejected_rollback_has_ended_its_unset(fleet):
+    live = fleet.join(App, groups=["east"])
+    fleet.push("app@east", {"db.port": 1})
+    rejected = fleet.push("app@east", {"db.port": 500}, force=True)
+    fleet.push("app@east", unset=["db.port"], for_s=50)
+    fleet.roll_back("app@east", to=rejected.epoch)
+    result = fleet.push("app", {"db.port": 3})
+    assert live.current.db.port == 1
+    assert [it.message for it in result.stronger] == ["1, the value of app@east"]
+
+
 def test_a_preview_is_not_certain_of_an_override_whose_removal_was_rejected(fleet):
     live = fleet.join(Limited, groups=["east"])
     fleet.push("app@east", {"quotas.staff.port": 1})
