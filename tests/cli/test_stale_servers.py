@@ -18,6 +18,7 @@ from pydantic import field_validator
 
 from tars_settings import BrokerError, Fleet, PushError, fetch
 from tars_settings.connection import backoff, freshness_probe, mqtt, server_comparison
+from tars_settings.fleet.push import preflight
 from tars_settings.fleet.snapshot import health
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.gossip import catchup
@@ -25,7 +26,7 @@ from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.closed_ports import closed_port
 from tests.support.command_line import TOPICS, Person, SttSettings, invent_worker
-from tests.support.runtimes import SetRuntime, change_runtime
+from tests.support.runtimes import SetRuntime
 from tests.support.stale_nodes import CONNECT, Node, cluster, url_of
 from tests.support.waiting import wait_until
 
@@ -369,14 +370,32 @@ def test_doctor_does_not_mistake_pushes_on_their_way_for_a_gap(
     assert "2 servers hold the same pushes" in ben.type("doctor")
 
 
+def time_out_only_on_the_current_server(fleet, monkeypatch):
+    """Give up on queries and reads quickly until a failover. After it, a busy machine must not cause a timeout."""
+    client = fleet._session.client
+    first_transport, real_catch_up, real_exchange = client.transport, client.catch_up, preflight.exchange
+
+    def choose_timeout_s():
+        return 0.1 if client.transport is first_transport else 30.0
+
+    def catch_up(_timeout_s, *topics, **options):
+        return real_catch_up(choose_timeout_s(), *topics, **options)
+
+    def exchange(observer, signer, workers, _timeout_s, *query):
+        return real_exchange(observer, signer, workers, choose_timeout_s(), *query)
+
+    monkeypatch.setattr(client, "catch_up", catch_up)
+    monkeypatch.setattr(preflight, "exchange", exchange)
+
+
 def test_an_open_fleet_leaves_a_hung_server_and_still_validates(
-    ann: Person, ben: Person, nodes: list[Node], join: Callable[..., Any]
+    ann: Person, ben: Person, nodes: list[Node], join: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     join("kitchen", PickySettings)
     for node in nodes:
         node.has_mqtt_5 = True
     with fleet_of(ben) as fleet:
-        change_runtime(fleet, query_timeout_s=1.0, preflight_timeout_s=1.0)
+        time_out_only_on_the_current_server(fleet, monkeypatch)
         next(node for node in nodes if node.sent).is_hung = True
         with pytest.raises(PushError, match="unlucky"):
             fleet.push("stt-worker", {"silence_s": 7})
