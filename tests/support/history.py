@@ -17,6 +17,7 @@ COMMITS = {
     "0.10.0": "3900926",
     "0.11.0": "ad3f0bf",
     "0.12.0": "46f118d",
+    "0.13.0": "1d24d97",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
