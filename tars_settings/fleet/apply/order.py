@@ -5,7 +5,8 @@ Each push goes after those wider ones, unless an earlier place gives a better mi
 every place can be bad: for example, if it gains one override and loses another. It then goes first.
 
 Settings can depend on each other in ways that no schema shows. So if two places are equally good, a scope precedes a
-change that it newly overrides, and its removals precede those of a wider scope.
+change that it newly overrides, and its removals precede those of a wider scope, unless workers
+reject that (see `removals`).
 """
 
 import math
