@@ -1,4 +1,4 @@
-"""Unknown fields in lists, compared with what plain pydantic drops, for each kind of model in each container."""
+"""Unknown fields in lists and dicts, compared with what plain pydantic drops, for each model and container."""
 
 import dataclasses
 from collections.abc import Sequence
@@ -133,6 +133,12 @@ CONTAINERS = {
     "nested": (lambda item: tuple[list[item], ...], lambda item: [[item]]),
     "dict of lists": (lambda item: dict[str, list[item]], lambda item: {"a": [item]}),
     "list of dicts": (lambda item: list[dict[str, item]], lambda item: [{"a": item}]),
+    "dict": (lambda item: dict[str, item], lambda item: {"a": item}),
+    "optional dict of dicts": (lambda item: dict[str, dict[str, item | None]] | None, lambda item: {"a": {"b": item}}),
+    "model in a dict": (
+        lambda item: dict[str, create_model("Holder", inner=(item, ...))],
+        lambda item: {"a": {"inner": item}},
+    ),
     "tagged union": (tagged, lambda item: [{"kind": "holder", "inner": item}]),
 }
 
@@ -161,6 +167,7 @@ def test_the_items_of_a_set_are_checked():
 @pytest.mark.parametrize("item", [Standard, Typed])
 def test_a_type_that_inherits_extra_allow_has_no_unknown_field(item):
     assert not list(find_unknown_fields(types_of(list[item], extra="allow"), [{"sise": 1}]))
+    assert not list(find_unknown_fields(types_of(dict[str, item], extra="allow"), {"a": {"sise": 1}}))
 
 
 def test_a_field_that_is_reported_in_another_way_is_left_out():

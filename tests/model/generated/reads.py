@@ -43,6 +43,10 @@ def _check_setting(machine, operator, scope, row, line):
             assert "default entries" in line, f"{problem}, and list has no mark: {line}"
         elif not (_is_true(stated, held, key, state.types) or _is_default_of_optional_secret(row)):
             assert stated is None, problem
+            if "is empty" in output.stderr:
+                assert not held, f"{problem}, and get calls it empty"
+                assert "empty" in line, f"{problem}, and list has no mark: {line}"
+                continue
             assert "is not published" in output.stderr, f"{problem}, and get has no warning"
             assert "computed" in line or MASK in line, f"{problem}, and list has no mark: {line}"
 
