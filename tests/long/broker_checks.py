@@ -27,10 +27,12 @@ from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.fleet.credentials import ROOT_KEY_FILE
 from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher
+from tars_settings.protocol.events import Subscribed
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import encode_status
 from tests.support.command_line import Person
 from tests.support.shared_broker import publish_all, wait_for_replication
+from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_for_worker, wait_until
 
 RECOVERY_TIMEOUT_S = 200.0
@@ -58,11 +60,15 @@ class Computers:
 
     def start_worker(self, name: str, url: str = "") -> Live[SttSettings]:
         """Let a worker join, and wait until it is ready."""
-        self._switch_to(name, url)
-        wait_for_servers(FleetConfig.from_env())
-        live = self._stack.enter_context(join(SttSettings))
+        live = self._stack.enter_context(self.join(name, url))
         assert live.wait_until_ready(RECOVERY_TIMEOUT_S), live.status
         return live
+
+    def join(self, name: str, url: str = "") -> Live[SttSettings]:
+        """Return a worker that is yet to be started."""
+        self._switch_to(name, url)
+        wait_for_servers(FleetConfig.from_env())
+        return join(SttSettings)
 
     def operate(self, url: str = "", **options: Any) -> Fleet:
         """Return the operator's side."""
@@ -121,6 +127,14 @@ class PushChecks:
         with computers.operate() as fleet:
             fleet.push("stt-worker", {"vad_threshold": 0.6}, for_s=2, force=True)
         wait_until(lambda: values == [0.6, 0.5])
+
+    def test_the_probe_of_a_truncated_read_is_acknowledged(self, computers: Computers) -> None:
+        computers.push(0.6)
+        link = StallingLink()
+        link.loses = lambda event: isinstance(event, Subscribed) and len(event.topics) > 1
+        with link.installed(os.environ["TARS_SETTINGS_BROKER"]), computers.join("kitchen") as live:
+            link.skip_until(lambda: live.current.vad_threshold == 0.6)
+        assert link.probes
 
     def test_the_largest_journal_reaches_a_newcomer(self, computers: Computers) -> None:
         words = [b64encode(os.urandom(3000)).decode() for _ in range(20)]
