@@ -54,6 +54,17 @@ def is_read_back_finished(live: Live[Any]) -> bool:
     return rule.next_s == math.inf and not rule.needs_repair
 
 
+def record_states(monkeypatch: pytest.MonkeyPatch, record: Callable[[Any], None]) -> None:
+    """Pass every new `current` of the workers that start from now on to *record*. Callbacks can skip some."""
+    replace_current = Live._replace_current
+
+    def record_and_replace(live: Live[Any], settings: Any) -> None:
+        record(settings)
+        replace_current(live, settings)
+
+    monkeypatch.setattr(Live, "_replace_current", record_and_replace)
+
+
 def get_cipher(live: Live[Any]) -> Cipher:
     """Return the cipher of the worker's messages."""
     return live._worker.client.peer.store.cipher
