@@ -10,7 +10,7 @@ from typing import Annotated, Any
 from unittest.mock import patch
 
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, TypeAdapter
+from pydantic import AfterValidator, BaseModel, Field, SecretStr, TypeAdapter
 from starlette.testclient import TestClient
 
 from tars_settings import Settings
@@ -134,6 +134,7 @@ class MonitorSettings(Settings, service="monitor", env_prefix="MONITOR_"):
     checks: list[str] = ["postgres", "redis"]
     driver: str = "postgres"
     ports: dict[str, str] = {"5432": "postgres"}
+    logins: dict[str, SecretStr] = {}
 
 
 @pytest.mark.in_memory
@@ -165,10 +166,24 @@ def test_no_editor_pushes_the_mask_of_a_worker(
     assert tars_fleet.values("monitor@gw01") == {}
 
 
+@pytest.mark.in_memory
+def test_a_dict_that_is_masked_whole_is_refused_as_a_mask_and_not_as_bad_json(
+    ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    join("gw01", MonitorSettings)
+    ann.type("push", "monitor", "logins.ann=sesame")
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setenv("VISUAL", "sed -i.old 's/^# logins/logins/'")
+    assert "the value of logins is masked" in ann.type("edit", "monitor@gw01", exit_code=1, stdin="n\n")
+
+
 def test_the_script_of_the_guide_adds_one_item_with_each_push(ann: Person, join: Join) -> None:
     live = join("gw01", GatewaySettings)
     program = [sys.executable, "-c", read_file("change/scripting.rst", "add_device.py")]
     names = ["pump", "valve", "fan"]
+    first = subprocess.run([*program, "pump"], env=os.environ | ann.environment, capture_output=True, check=False)
+    assert b"default_factory is not published" in first.stderr
+    ann.type("push", SERVICE, "devices:=[]")
     for count, name in enumerate(names, start=1):
         subprocess.run([*program, name], env=os.environ | ann.environment, check=True)
         assert [device.name for device in live.current.devices] == names[:count]
