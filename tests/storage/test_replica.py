@@ -41,6 +41,18 @@ def test_saved_messages_are_there_for_the_next_process(path: Path) -> None:
     assert Replica(path).load() == {**MESSAGES, TOPIC: b"new"}
 
 
+def test_a_replacement_for_sqlite3_needs_no_setlimit(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Pysqlite3Connection(sqlite3.Connection):
+        @property
+        def setlimit(self):
+            raise AttributeError("setlimit")
+
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Pysqlite3Connection))
+    monkeypatch.delattr(sqlite3, "SQLITE_LIMIT_LENGTH")
+    Replica(path).save(MESSAGES)
+    assert Replica(path).load() == MESSAGES
+
+
 @pytest.mark.posix
 def test_only_this_user_can_read_the_file(path: Path) -> None:
     Replica(path).save(MESSAGES)
