@@ -41,6 +41,6 @@ def test_only_a_reason_code_means_that_the_server_has_closed_the_session(legacy)
 @pytest.mark.parametrize(("packet", "reason"), [(b"\0\7", 0), (b"\0\7\x87\0", 0x87)])
 def test_a_puback_without_a_reason_code_is_a_success(legacy, packet, reason):
     client, new = legacy
-    client._in_packet = {"packet": packet}
+    client._in_packet, client._out_messages = {"packet": packet}, {7: Mock()}
     client.on_publish(client, None, 7)
     assert new.on_publish.call_args.args[3].value == reason
