@@ -159,3 +159,23 @@ def test_a_worker_logs_in_with_the_password_in_a_secret_file(tmp_path: Path) -> 
             workers.wait_for("kitchen")
             ann.type("push", "stt-worker", "vad_threshold=0.6")
             assert read_values() == {"vad_threshold": 0.6}
+
+
+def test_a_profile_brings_back_all_of_its_values(
+    broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    save, switch = (block.text.removeprefix("tars-settings ") for block in read_blocks(PAGE, "Profiles"))
+    monkeypatch.chdir(tmp_path)
+    ann = Person("ann", tmp_path)
+    with Workers(ann.read("init", broker.url)["environment"], broker, tmp_path) as workers:
+        live = workers.join("kitchen")
+        profiles = {}
+        for name, values in (("day", []), ("night", ["vad_threshold=0.3", "audio.gain=2"])):
+            if values:
+                ann.type("push", "stt-worker", *values)
+            ann.type(*shlex.split(save.replace("day", name)))
+            profiles[name] = live.current.model_dump()
+        assert profiles["day"] != profiles["night"]
+        for name in ("day", "night", "day"):
+            ann.type(*shlex.split(switch.replace("day", name)))
+            assert live.current.model_dump() == profiles[name]
