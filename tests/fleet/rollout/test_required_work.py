@@ -78,6 +78,7 @@ def test_a_stage_without_a_success_is_rolled_back_and_gives_its_counts(tars_flee
     result = roll_out(tars_fleet, c1=lambda: work(canary))
     assert result.rollout.outcome == f"api@c1 has counted no successful work: {counts}"
     assert result.rollout.outcome in str(result.error)
+    assert "Check the new value" in result.error.hint.partition("bake for longer")[0]
     assert ([work.scope for work in result.work], result.warnings) == (["api@c1"], ())
     assert (canary.current.rate, other.current.rate) == (1, 1)
 
