@@ -12,6 +12,7 @@ from pydantic import Field
 
 from tars_settings import Fleet, Live, Settings, join
 from tars_settings.protocol.events import Received, Subscribed
+from tars_settings.protocol.problems import STALLED
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet
@@ -113,8 +114,10 @@ def test_a_worker_catches_up_in_one_step_although_its_link_stalls(
         wait_until(lambda: link.held)
         link.skip_until(lambda: link.probes >= 3)
 
-        assert (live.wait_until_ready(0), live.status.state) == (False, "catching up")
-        wait_until(lambda: not operator.workers()[0].is_online)
+        assert not live.wait_until_ready(0)
+        wait_until(lambda: operator.workers()[0].status.state == "degraded")
+        (worker,) = operator.workers()
+        assert (STALLED in worker.status.problems, operator.is_up_to_date(worker)) == (True, False)
         link.resume()
         assert live.wait_until_ready(30)
         assert (states.seen, live.status.problems) == ([(0, 0), (1, 1)], ())
