@@ -10,8 +10,8 @@ from tests.model.rollouts.machine import RolloutMachine
 
 HISTORIES = -(-int(os.environ.get("MODEL_HISTORIES", "0")) // 10)
 """For all parts together. A history with rollouts is slow, so there are a tenth as many as in the main model test."""
-PARTS = 2
-"""They can run in parallel."""
+PARTS = 4
+"""They can run in parallel, and each stays far below the timeout on a busy machine."""
 
 
 @pytest.mark.parametrize("part", range(PARTS))
