@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 from playwright.sync_api import Page, expect
@@ -20,7 +21,7 @@ from tests.support.web import serve_app
 from tests.ui.robot import RouterSettings, SttSettings, TtsSettings
 from tests.ui.tabs import SharedBrowser, Tab
 
-Command = Callable[[], AbstractContextManager[tuple[subprocess.Popen[str], str]]]
+Command = Callable[..., AbstractContextManager[tuple[subprocess.Popen[str], str]]]
 OpenPage = Callable[..., Page]
 
 BROWSER = pytest.StashKey[SharedBrowser]()
@@ -77,8 +78,9 @@ def ui_command(fleet: BrokerFleet, workers: object) -> Command:
     command = [sys.executable, "-m", "tars_settings", "ui", "--no-browser"]
 
     @contextmanager
-    def run() -> Iterator[tuple[subprocess.Popen[str], str]]:
-        with subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.PIPE, text=True) as process:
+    def run(**options: Any) -> Iterator[tuple[subprocess.Popen[str], str]]:
+        environment = os.environ | variables
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True, **options) as process:
             assert process.stdout
             try:
                 yield process, process.stdout.readline().strip()
