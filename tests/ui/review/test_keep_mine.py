@@ -54,6 +54,10 @@ def reveal(page: Page) -> None:
 
 def keep_mine_and_push(page: Page) -> None:
     row(page, "options").get_by_role("button", name="Keep mine").click()
+    push_and_wait(page)
+
+
+def push_and_wait(page: Page) -> None:
     push(page)
     expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
 
@@ -88,7 +92,11 @@ def test_their_entries_may_outgrow_the_entry_editor(page: Page, fleet: InMemoryF
     reveal(page)
     control(page, "options.x").fill("2")
     fleet.push("stt-worker", {"options": {"token": "new", "x": 1, **theirs}})
-    keep_mine_and_push(page)
+    expect(control(page, "options.x")).to_have_count(0)
+    if theirs is MANY:  # The entries of a flat dict are merged without a question.
+        push_and_wait(page)
+    else:
+        keep_mine_and_push(page)
     assert live.current.options == {"token": "new", "x": 2, **theirs}
 
 
@@ -97,8 +105,17 @@ def test_an_entry_that_they_unset_stays_unset(page: Page, fleet: InMemoryFleet, 
     fleet.push("stt-worker", {"options.token": "old", "options.x": 1})
     control(page, "options.x").fill("2")
     fleet.push("stt-worker", unset=["options.gone"])
-    keep_mine_and_push(page)
+    expect(control(page, "options.gone")).to_have_count(0)
+    push_and_wait(page)
     assert live.current.options == {"token": "old", "x": 2}
+
+
+def test_a_masked_entry_is_not_overwritten_unseen(page: Page, fleet: InMemoryFleet, live: Any) -> None:
+    fleet.push("stt-worker", {"options.token": "old"})
+    control(page, "options.token").fill("mine")
+    fleet.push("stt-worker", {"options.token": "theirs"})
+    keep_mine_and_push(page)
+    assert live.current.options == {"token": "mine"}
 
 
 def test_a_revealed_secret_is_not_saved_with_the_edit(page: Page, fleet: InMemoryFleet) -> None:

@@ -133,9 +133,8 @@ def test_a_read_only_user_is_told_and_sends_nothing(open_page: OpenPage, ben: Fl
     with serve_app(create_app(ben, get_user)) as address:
         page, methods = open_page(address), set[str]()
         page.on("request", lambda request: methods.add(request.method))
-        control(page, "vad_threshold").fill("0.6")
-        expect(page.get_by_role("form")).to_contain_text("You have read-only access")
-        expect(push_button(page)).to_be_disabled()
+        expect(page.get_by_text("Read-only")).to_be_visible()
+        expect(control(page, "vad_threshold")).not_to_be_editable()
         ben.push("stt-worker", {"model": "tiny"})
         expect(control(page, "model")).to_have_value("tiny")
         assert "POST" not in methods

@@ -106,7 +106,7 @@ def test_chips_show_other_values_and_link_to_their_scopes(page: Page, fleet: InM
     expect(chips(page, "temperature")).to_have_text(["nas sets it in its environment: 0.4"])
     expect(chips(page, "model")).to_have_text(["restart"])
     expect(chips(page, "api_key")).to_have_text(["site-1 keeps ********** (1 worker)"])
-    expect(chips(page, "traits")).to_have_text(["site-1 keeps humor=9 (1 worker)"])
+    expect(chips(page, "traits")).to_have_text(["site-1 keeps 9 (1 worker)"])
     expect(chips(page, "retry.backoff")).to_have_text(["site-1 keeps 1m30s (1 worker)"])
     expect(chips(page, "retry.attempts")).to_have_count(0)
     assert "open-sesame" not in page.evaluate(
@@ -174,8 +174,8 @@ def test_removing_a_pushed_entry_restores_only_what_it_overrides(
     page: Page, fleet: InMemoryFleet, workers: Any
 ) -> None:
     fleet.push("stt-worker", {"traits.humor": 40, "traits.new": 2})
-    for name in "new", "humor":
-        page.get_by_label(f"Remove traits.{name}").click()
+    page.get_by_label("Remove traits.new").click()
+    page.get_by_label("Reset traits.humor").click()
     push_and_wait(page)
     assert workers.current.traits == {"humor": 75, "id": BIG, "10": 1}
     expect(control(page, "traits.humor")).to_have_value("75")
@@ -302,7 +302,7 @@ def test_keep_mine_keeps_the_entries_of_another_operator(page: Page, fleet: InMe
     control(page, "extra").fill('{"a": {"b": 2}}')
     theirs = {"headers.x": "2", "headers.y": "2", "headers.token": "open-sesame", "traits.new": BIG, "extra.a.c": [BIG]}
     fleet.push("stt-worker", theirs)
-    for key in ("headers", "traits", "extra"):
+    for key in ("headers", "extra"):
         row(page, key).get_by_role("button", name="Keep mine").click()
     push_and_wait(page)
     assert workers.current.headers == {"x": "mine", "y": "2", "token": "open-sesame"}
