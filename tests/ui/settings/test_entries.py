@@ -167,6 +167,7 @@ def test_a_conflict_names_its_entry_and_decides_only_that(
     fleet.push("stt-worker", {"limits.pro": 8, "limits.free": 0})
     expect(row(page, "limits").get_by_role("alert")).to_contain_text(" changed pro to 8 while you were editing.")
     expect(control(page, "limits.free")).to_have_value("0")
+    expect(page.get_by_role("form")).to_contain_text("limits.pro was changed by another operator")
     expect(push_button(page)).to_be_disabled()
     page.get_by_role("button", name=choice).click()
     push_and_wait(page)
