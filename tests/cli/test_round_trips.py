@@ -127,6 +127,22 @@ def test_the_api_gives_the_value_that_a_worker_holds_beside_the_text_to_edit(
     assert list(json.loads(beside_computed["text"])) == ["spare", "a"]
 
 
+class LimitSettings(Settings, service="limits"):
+    limits: dict[str, dict[str, int]] = Field(default_factory=lambda: {"api": {"rate": 1, "burst": 2}})
+    extended: Annotated[dict[str, int], AfterValidator(lambda entries: entries | {"own": 1})] = {}
+
+
+@pytest.mark.in_memory
+def test_editing_a_pushed_part_keeps_and_shows_what_only_the_worker_knows(
+    tars_fleet: InMemoryFleet, ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    live = join("gw01", LimitSettings)
+    tars_fleet.push("limits@gw01", {"limits.api.rate": 42, "extended.a": 5})
+    monkeypatch.setenv("VISUAL", """sed -i.old -e s/42/43/ -e 's/"a": 5, "own"/"a": 6, "own"/'""")
+    ann.type("edit", "limits@gw01")
+    assert live.current.model_dump() == {"limits": {"api": {"rate": 43, "burst": 2}}, "extended": {"a": 6, "own": 1}}
+
+
 class MonitorSettings(Settings, service="monitor", env_prefix="MONITOR_"):
     """A worker masks its local password wherever that word occurs."""
 
