@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
+from pydantic import Field
 
 from tars_settings import Live, Settings
 from tars_settings.testing import InMemoryFleet
@@ -20,6 +21,8 @@ class SttSettings(Settings, service="stt-worker"):
     rate: int = 1
     flags: dict[str, bool] = FLAGS
     limits: dict[str, int] = {"free": 1, "pro": 2, "team": 3}
+    trials: dict[str, bool] = Field(default_factory=lambda: {"beta": True})
+    extras: dict[str, bool] | None = Field(default_factory=dict)
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +46,7 @@ def address(fleet: InMemoryFleet, live: object) -> Iterator[str]:
 def _defaults(fleet: InMemoryFleet, live: object) -> None:
     for scope in fleet.snapshot().scopes():
         if fleet.values(scope):
-            fleet.push(scope, unset=["flags", "limits"])
+            fleet.push(scope, unset=["flags", "limits", "trials", "extras"])
 
 
 def entry(page: Page, key: str) -> Locator:
@@ -105,15 +108,46 @@ def test_the_button_says_reset_if_the_worker_keeps_the_entry(
     assert (pressed, shown) == (label, [expected] if expected else [])
 
 
-def test_a_reset_shows_no_default_that_the_push_drops(
-    page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
+@pytest.mark.parametrize("step", [1, -1], ids=["reset first", "removal first"])
+def test_a_reset_restores_its_default_beside_a_removed_default(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings], step: int
 ) -> None:
     fleet.push("stt-worker", {"limits.pro": 9})
-    page.get_by_label("Reset limits.pro").click()
-    page.get_by_label("Remove limits.free").click()
-    expect(row(page, "limits").locator(".entry label")).to_have_text(["team"])
+    expect(control(page, "limits.pro")).to_have_value("9")
+    for label in ["Reset limits.pro", "Remove limits.free"][::step]:
+        page.get_by_label(label).click()
+    expect(control(page, "limits.pro")).to_have_value("2")
     push_and_wait(page)
-    assert live.current.limits == {"team": 3}
+    assert live.current.limits == {"pro": 2, "team": 3}
+
+
+def test_two_resets_of_one_entry_do_not_conflict(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
+    fleet.push("stt-worker", {"limits.pro": 9})
+    page.get_by_label("Reset limits.pro").click()
+    control(page, "limits.team").fill("4")
+    fleet.push("stt-worker", unset=["limits.pro"])
+    expect(page.get_by_label("Remove limits.pro")).to_be_visible()
+    push_and_wait(page)
+    assert live.current.limits == {"free": 1, "pro": 2, "team": 4}
+
+
+def test_a_reset_to_a_computed_default_keeps_its_row(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
+    fleet.push("stt-worker", {"trials.beta": False})
+    page.get_by_label("Reset trials.beta").click()
+    expect(control(page, "trials.beta")).to_have_attribute("placeholder", "computed")
+    assert_accessible(page)
+    push_and_wait(page)
+    assert live.current.trials == {"beta": True}
+
+
+def test_an_inherited_null_is_not_taken_for_an_empty_dict(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
+) -> None:
+    fleet.push("_all", {"extras": None})
+    fleet.push("stt-worker", {"extras": {"a": True}})
+    page.get_by_label("Reset to no value, extras").click()
+    push_and_wait(page)
+    assert live.current.extras is None
 
 
 def test_changes_to_different_entries_do_not_conflict(
