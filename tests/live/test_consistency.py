@@ -61,6 +61,7 @@ def live(states: States, fleet: BrokerFleet) -> Iterator[Live[AppSettings]]:
 
 def test_the_valid_values_of_a_push_arrive_together(operator: Fleet, live: Any, states: States) -> None:
     operator.push("app", {"low": 1, "high": 1}, force=True)
+    wait_until(lambda: live.current.low == 1)  # Otherwise the worker may skip this state.
     operator.push("app", {"low": 2, "high": 2000}, force=True)
     wait_until(lambda: live.current.low == 2)
     assert states.seen == [(0, 0), (1, 1), (2, 1)]
@@ -156,6 +157,7 @@ def test_key_changes_change_no_value(broker: Mosquitto, tmp_path: Path, states: 
         ann.type("keys", "rotate", "root")
         ann.type("keys", "rotate", "read", "--finish")
         assert ann.read("push", "app", "low=2")["is_ok"]
+        wait_until(lambda: live.current.low == 2)
     assert states.seen == [(1, 1), (2, 1)]
 
 
@@ -165,6 +167,7 @@ def test_a_loss_of_data_does_not_set_back_a_worker(
 ) -> None:
     with fleet.operator() as operator:
         operator.push("app", {"low": 1, "high": 1}, force=True)
+        wait_until(lambda: live.current.low == 1)
         fleet.broker.save()
         operator.push("app", {"low": 2, "high": 2}, force=True)
     wait_until(lambda: live.current.low == 2)
