@@ -5,7 +5,8 @@ Unlike time, the count does not depend on the host's load. Calls alone would mis
 
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from itertools import count
 from typing import Any
 
@@ -16,8 +17,9 @@ MIN_GROWTH = 5
 """With less, the count has missed the work, for example on a thread that was already running."""
 
 
-def count_lines(action: Callable[[], object]) -> int:
-    """Run *action*, and return how many lines it executed, also on the threads that it started."""
+@contextmanager
+def counting_lines() -> Iterator[Iterator[int]]:
+    """Count the lines that the block executes, also on the threads that it starts. `next` gives the count so far."""
     lines = count()  # Advancing it is atomic.
 
     def record(frame: object, event: str, argument: object) -> Any:
@@ -28,10 +30,16 @@ def count_lines(action: Callable[[], object]) -> int:
     threading.settrace(record)
     sys.settrace(record)
     try:
-        action()
+        yield lines
     finally:
         sys.settrace(previous)
         threading.settrace(previous_for_threads)
+
+
+def count_lines(action: Callable[[], object]) -> int:
+    """Run *action*, and return how many lines it executed, also on the threads that it started."""
+    with counting_lines() as lines:
+        action()
     return next(lines)
 
 

@@ -4,6 +4,7 @@ import gc
 import weakref
 from collections.abc import Iterator
 from contextlib import suppress
+from statistics import median
 from unittest.mock import patch
 
 import pytest
@@ -16,7 +17,7 @@ from tars_settings.fleet.stale_statuses import MAX_SILENCE_S
 from tars_settings.protocol.events import Publish
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.testing import InMemoryFleet
-from tests.growth.lines import count_lines
+from tests.growth.lines import counting_lines
 
 
 class Workers:
@@ -77,8 +78,12 @@ def fleet() -> Iterator[InMemoryFleet]:
         yield fleet
 
 
-def count_heartbeats(scope: str, size: int) -> int:
-    """Return the lines that ten heartbeats take among *size* workers, a tenth of them with an override."""
+def count_heartbeats(scope: str, size: int) -> float:
+    """Return the lines that a heartbeat takes among *size* workers, a tenth of them with an override.
+
+    This is the median, because the end of a catch-up can make `watch` go through all workers once.
+    """
+    counts = []
     with InMemoryFleet(manual_clock=True) as fleet:
         workers = Workers(fleet)
         for number in range(0, size, 10):
@@ -86,19 +91,22 @@ def count_heartbeats(scope: str, size: int) -> int:
         for number in range(size):
             workers.report(f"w{number}")
 
-        def heartbeats():
+        def heartbeats(lines):
             for number in range(10):
                 workers.report(f"w{number}")
+                before = next(lines)
                 yield
+                counts.append(next(lines) - before)
 
         watching = Watch(scope)
-        return count_lines(lambda: watching.run(heartbeats()))
+        with counting_lines() as lines:
+            watching.run(heartbeats(lines))
+    return median(counts)
 
 
 @pytest.mark.parametrize("scope", ["_all", "app", "app@berlin"])
 def test_a_heartbeat_costs_the_same_in_a_large_fleet(scope):
     count_heartbeats(scope, 10)  # The first run also fills caches.
-    # The margin is for the start of `watch`, and for the in-memory broker, which scans its subscriptions.
     assert count_heartbeats(scope, 200) < 1.5 * count_heartbeats(scope, 10)
 
 
