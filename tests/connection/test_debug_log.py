@@ -3,6 +3,7 @@
 import logging
 import os
 import re
+from contextlib import closing
 from pathlib import Path
 from unittest.mock import patch
 
@@ -33,7 +34,7 @@ def test_the_log_follows_a_push_and_has_no_value_key_or_password(
         ann.fleet = ann.read("init", broker.url)["environment"] | {"TARS_SETTINGS_BROKER": broker.url}
         with patch.dict(os.environ, ann.fleet, TARS_SETTINGS_STATE_DIR=str(tmp_path / "pi")):
             live = join(AppSettings).start()
-        with live:
+        with closing(live):
             assert live.wait_until_ready(30)
             ann.type("push", "app", "greeting=pushed-value", "--force")
             wait_until(lambda: live.current.greeting == "pushed-value")

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -150,7 +150,7 @@ def test_key_changes_change_no_value(broker: Mosquitto, tmp_path: Path, states: 
     variables = ann.read("keys", "worker", "app")["environment"] | {"TARS_SETTINGS_STATE_DIR": str(tmp_path / "pi")}
     with patch.dict(os.environ, variables):
         live = join(AppSettings).start()
-    with live:
+    with closing(live):
         assert live.wait_until_ready(30)
         states.begin(live)
         ann.type("keys", "remove", "ben")

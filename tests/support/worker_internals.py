@@ -2,8 +2,10 @@
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
+from weakref import WeakSet
 
 import pytest
 
@@ -12,7 +14,7 @@ from tars_settings.connection.fork import clients
 from tars_settings.live import empty_start, fetch_handover
 from tars_settings.live.reports import query_responder
 from tars_settings.live.work import shared_counts
-from tars_settings.live.worker import FrozenWorker
+from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import CatchUpRequested, Disconnected
 from tests.support.waiting import wait_until
@@ -110,8 +112,15 @@ def break_responses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(query_responder, "_list_effective_values", lambda *_, **__: 1 / 0)
 
 
-def close_frozen_workers() -> None:
-    """Stop the workers under the kill switch, which keep trying to report themselves after `Live.close`."""
-    for client in list(clients):
-        if isinstance(client._handler, FrozenWorker):
+@contextmanager
+def stop_new_workers() -> Iterator[None]:
+    """After the block, stop the workers that it has started, and wait for the clients that it has closed.
+
+    A frozen worker keeps trying to report itself after `Live.close`, and `fetch` does not wait for its thread.
+    """
+    earlier = WeakSet(clients)
+    yield
+    for client in set(clients).difference(earlier):
+        if client.is_closed or isinstance(client._handler, LocalWorker):
             client.close()
+            assert client.wait_until_stopped(60)
