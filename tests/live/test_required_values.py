@@ -15,8 +15,10 @@ from tars_settings import Fleet, FleetSettingsSource, Settings, fetch, join
 from tars_settings.connection import backoff
 from tars_settings.connection.mqtt import Connection
 from tars_settings.live import live as live_module
+from tars_settings.protocol.events import Received
 from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime, SkippingClock, call_when_idle
+from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_until
 
 FOREVER_S = 3600
@@ -135,6 +137,18 @@ def test_fetch_does_not_sleep_through_its_timeout(
     for name in ("FIRST_DELAY_S", "MAX_RECONNECT_DELAY_S"):
         monkeypatch.setattr(backoff, name, FOREVER_S)
     assert load_before_broker_starts(fetch, Required, fleet, caplog).token == "pushed"
+
+
+def test_a_start_waits_for_a_pushed_value_while_its_link_stalls(fleet: BrokerFleet, load: Load) -> None:
+    push(fleet, {"token": "pushed"})
+    link = StallingLink()
+    link.stalls_at = lambda event: isinstance(event, Received) and "/api/" in event.topic
+    with link.installed(fleet.broker.url), ThreadPoolExecutor() as pool:
+        result = pool.submit(load, Required, 60)
+        wait_until(lambda: link.held)
+        link.skip_until(lambda: link.probes >= 3 or result.done())
+        link.resume()
+        assert result.result().token == "pushed"
 
 
 def test_a_pushed_value_completes_a_local_object(
