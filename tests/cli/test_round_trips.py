@@ -143,6 +143,22 @@ def test_editing_a_pushed_part_keeps_and_shows_what_only_the_worker_knows(
     assert live.current.model_dump() == {"limits": {"api": {"rate": 43, "burst": 2}}, "extended": {"a": 6, "own": 1}}
 
 
+@pytest.mark.in_memory
+@pytest.mark.parametrize("round_trip", [with_edit, with_http_texts])
+def test_an_entry_that_was_pushed_in_parts_is_edited_in_parts(
+    tars_fleet: InMemoryFleet, ann: Person, join: Join, round_trip: Any
+) -> None:
+    live = join("gw01", GatewaySettings)
+    tars_fleet.push(HOST, values("pump") | {"beside_computed.spare.name": "pump"})
+    before = live.current.beside_computed["spare"]
+
+    round_trip(tars_fleet, ann, HOST)
+
+    assert live.current.beside_computed["spare"] == before.model_copy(update={"name": "valve"})
+    tars_fleet.refresh()
+    assert tars_fleet.values(HOST)["beside_computed"]["spare"] == {"name": "valve"}
+
+
 class MonitorSettings(Settings, service="monitor", env_prefix="MONITOR_"):
     """A worker masks its local password wherever that word occurs."""
 
