@@ -23,6 +23,7 @@ class SttSettings(Settings, service="stt-worker"):
     limits: dict[str, int] = {"free": 1, "pro": 2, "team": 3}
     trials: dict[str, bool] = Field(default_factory=lambda: {"beta": True})
     extras: dict[str, bool] | None = Field(default_factory=dict)
+    headers: dict[str, str] = {"accept": "text", "agent": "stt"}
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +47,7 @@ def address(fleet: InMemoryFleet, live: object) -> Iterator[str]:
 def _defaults(fleet: InMemoryFleet, live: object) -> None:
     for scope in fleet.snapshot().scopes():
         if fleet.values(scope):
-            fleet.push(scope, unset=["flags", "limits", "trials", "extras"])
+            fleet.push(scope, unset=["flags", "limits", "trials", "extras", "headers"])
 
 
 def entry(page: Page, key: str) -> Locator:
@@ -119,6 +120,41 @@ def test_a_reset_restores_its_default_beside_a_removed_default(
     expect(control(page, "limits.pro")).to_have_value("2")
     push_and_wait(page)
     assert live.current.limits == {"pro": 2, "team": 3}
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["reset first", "removal first"])
+@pytest.mark.parametrize("name", ["region", "token"], ids=["plain", "masked"])
+def test_a_reset_inherits_again_beside_a_removed_default(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings], name: str, step: int
+) -> None:
+    fleet.push("_all", {f"headers.{name}": "inherited value"})
+    fleet.push("stt-worker", {f"headers.{name}": "the service's value"})
+    expect(page.get_by_label(f"Reset headers.{name}")).to_be_visible()
+    for label in [f"Reset headers.{name}", "Remove headers.agent"][::step]:
+        page.get_by_label(label).click()
+    expect(control(page, f"headers.{name}")).to_be_visible()
+    push_and_wait(page)
+    assert live.current.headers == {"accept": "text", name: "inherited value"}
+    fleet.push("_all", {f"headers.{name}": "later value"})
+    assert live.current.headers[name] == "later value"
+
+
+def test_an_edit_after_a_reset_of_all_entries_pins_no_default(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
+) -> None:
+    fleet.push("stt-worker", {"limits.free": 8, "limits.pro": 9})
+    expect(control(page, "limits.pro")).to_have_value("9")
+    row(page, "limits").get_by_text("Reset all").click()
+    control(page, "limits.team").fill("4")
+    push_and_wait(page)
+    assert live.current.limits == {"free": 1, "pro": 2, "team": 4}
+    assert fleet.values("stt-worker") == {"limits": {"team": 4}}
+
+
+def test_a_removal_conflicts_with_a_push_of_that_entry_to_all_services(page: Page, fleet: InMemoryFleet) -> None:
+    page.get_by_label("Remove limits.free").click()
+    fleet.push("_all", {"limits.free": 7})
+    expect(row(page, "limits").get_by_role("alert")).to_contain_text(" changed free to 7 while you were editing.")
 
 
 def test_two_resets_of_one_entry_do_not_conflict(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
