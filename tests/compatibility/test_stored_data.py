@@ -93,9 +93,10 @@ def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[
         (ROLLOUT_FOLDERS[6], "04136b82", (17279419, 17279421)),
         (ROLLOUT_FOLDERS[7], "8ed050ae", (17279504, 17279507)),
         (ROLLOUT_FOLDERS[8], "c771fa37", (17279412, 17279414)),
+        (ROLLOUT_FOLDERS[9], "8c62c509", (17279445, 17279448)),
     ],
     indirect=["fleet"],
-    ids=["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0"],
+    ids=["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0"],
 )
 def test_a_stored_rollout_keeps_its_stages_and_its_outcome(
     fleet: ReleasedFleet, rollout_id: str, epochs: tuple[int, int], source: str

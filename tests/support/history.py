@@ -18,6 +18,7 @@ COMMITS = {
     "0.11.0": "ad3f0bf",
     "0.12.0": "46f118d",
     "0.13.0": "1d24d97",
+    "0.14.0": "70c6b77",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
