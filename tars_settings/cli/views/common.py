@@ -169,7 +169,13 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
         "value": None if lost.is_unset else mask(lost.value, lost),
         "is_unset": lost.is_unset,
         "replacement": source and {"value": mask(value, source), **describe_push(source)},
+        "is_required": loses_required_value(snapshot, lost, replacement),
     }
+
+
+def loses_required_value(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> bool:
+    """Return whether neither a push nor a default takes the place of a value."""
+    return replacement.source is None and snapshot._scope_schema(lost.scope).is_required(lost.key)
 
 
 def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> tuple[str, str]:
@@ -184,7 +190,7 @@ def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacem
 
     source = replacement.source
     if source is None:
-        return old, "default"
+        return old, "nothing (required)" if masked["is_required"] else "default"
     origin = f"by {format_user(snapshot, source)}" if source.scope == lost.scope else f"from {source.scope}"
     if is_canary(source):
         origin = f"canary, {origin}"

@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 import pytest
 
-from tars_settings import Fleet, Live
+from tars_settings import Fleet, Live, Settings
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.protocol.status import Status
@@ -218,3 +218,35 @@ def test_another_host_also_shows_what_workers_held(
     ann.type("push", SERVICE, "silence_s=3.5")
     ann.type("keys", "add", "carl", carl.read("keys", "new")["public_key"])  # A later trust document.
     assert [it["former"] for it in carl.read("history", SERVICE)] == [{}, {"vad_threshold": 0.33}, {}]
+
+
+class Uploader(Settings, service="uploader", env_prefix="UPLOADER_"):
+    endpoint: str
+    rate: int = 1
+
+
+def test_a_required_setting_that_loses_its_value_is_named_until_it_is_pushed(
+    ann: Person, bob: Person, join: Callable[..., Live[Any]], caplog: pytest.LogCaptureFixture
+) -> None:
+    bob.type("push", "uploader", "endpoint=evil", "rate=2", "--force")
+    worker = join("kitchen", Uploader)
+    output = ann.type("keys", "revoke", "bob")
+    assert "nothing (required)" in output
+    assert "endpoint is required: push it to uploader" in output
+    assert "rate is required" not in output
+
+    wait_until(lambda: "revoked values: still in use" in ann.run("status").output)
+    ann.type("status", exit_code=1)
+    assert (worker.current.endpoint, worker.current.rate) == ("evil", 2)
+    assert "revoked values: still in use" in caplog.text
+
+    ann.type("push", "uploader", "endpoint=good")
+    assert (worker.current.endpoint, worker.current.rate) == ("good", 1)
+    ann.type("status")
+
+
+def test_json_marks_the_lost_values_that_are_required(ann: Person, bob: Person, join: Callable[..., Live[Any]]) -> None:
+    bob.type("push", "uploader", "endpoint=evil", "rate=2", "--force")
+    join("kitchen", Uploader)
+    lost = ann.read("keys", "revoke", "bob")
+    assert {row["key"]: row["is_required"] for row in lost} == {"endpoint": True, "rate": False}
