@@ -132,7 +132,7 @@ def _not_set(name: str) -> ConfigurationError:
 
 def load_config(files: Iterable[Path] = ()) -> FleetConfig:
     """Return the configuration from the environment and the dotenv *files*, as `resolve_config` does."""
-    return resolve_config(_read_files(files))
+    return resolve_config(read_dotenv_files(files))
 
 
 def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[str, str] | None = None) -> FleetConfig:
@@ -285,7 +285,7 @@ def parse_key(name: str, text: str | None, parse: Callable[[str], T]) -> T | Non
         raise ConfigurationError(f"{source}: {error.message}", error.hint, separator=error.separator) from None
 
 
-def _read_files(files: Iterable[Path]) -> dict[str, str | None]:
+def read_dotenv_files(files: Iterable[Path]) -> dict[str, str | None]:
     """Return the variables in dotenv files, possibly only ours. Later files win, as in pydantic-settings."""
     variables: dict[str, str | None] = {}
     for path in files:

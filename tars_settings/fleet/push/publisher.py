@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from tars_settings.config import FleetConfig
-from tars_settings.errors import BrokerError, ConfigurationError, StorageError
+from tars_settings.errors import BrokerError, StorageError
 from tars_settings.fleet.observer import Observer, Recording
 from tars_settings.fleet.push.compare_and_swap import check_expected, check_seen
 from tars_settings.fleet.push.pending import PendingPush
@@ -61,7 +61,7 @@ class Publisher:
 
         Raises BrokerError or ConfigurationError.
         """
-        self.check_fleet_key()
+        self._client.require_current_key()
         if not self.is_stored() or self._observer.may_miss_messages():
             self._client.signal.wait(self.is_stored, self._catch_up())
         self._started_s = time.monotonic()
@@ -145,7 +145,7 @@ class Publisher:
         self._client.signal.wait(
             lambda: self._observer.store.lines(topic) and self._client.peer.is_stored(topic), grace_s
         )
-        self.check_fleet_key()
+        self._client.require_current_key()
         if denials := self._client.peer.denials(scope):
             raise BrokerError(f"nothing was pushed, because earlier pushes are unknown: {'; '.join(denials)}")
 
@@ -155,11 +155,6 @@ class Publisher:
         Some brokers do not order messages across topics, so a missing message may still be in flight.
         """
         return min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up_or_fail_over(TIMEOUT_S, *topics))
-
-    def check_fleet_key(self) -> None:
-        """Raise ConfigurationError if the fleet uses a different key, and so could not decrypt this host's pushes."""
-        if problem := self._client.peer.key_problem:
-            raise ConfigurationError(problem)
 
 
 def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta) -> Delta | None:

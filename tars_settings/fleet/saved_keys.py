@@ -1,0 +1,82 @@
+"""The keys that a `Fleet` saves and hands out, which can be newer than those that it connects with.
+
+A `Fleet` can outlive its keys: a command, or its own `keys`, may save new ones in `operator.env`. A key in that file
+replaces the fleet's only if it was saved after the `Fleet` was created. Before that, the caller had the choice, and an
+outdated file must not override the environment.
+"""
+
+import threading
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from tars_settings.config import (
+    ENVIRONMENT_FILE,
+    PREFIX,
+    CompleteConfig,
+    FleetConfig,
+    read_dotenv_files,
+    resolve_config,
+)
+from tars_settings.errors import ConfigurationError, StorageError
+from tars_settings.fleet.credentials import save_operator_config
+from tars_settings.protocol.crypto import FleetKey, Signer
+from tars_settings.protocol.problems import KEY_ROTATED
+from tars_settings.protocol.trust import Trust
+
+
+class _FileKeys(NamedTuple):
+    fleet_key: FleetKey | None = None
+    writer_key: Signer | None = None
+
+
+class SavedKeys:
+    """Follows the keys in an operator's `operator.env`, from the moment of its creation. Thread-safe."""
+
+    def __init__(self, config: FleetConfig) -> None:
+        self.first_config = config
+        self._config = config
+        self._lock = threading.RLock()
+        self._seen = _read_keys(config) or _FileKeys()
+
+    def latest(self) -> CompleteConfig:
+        """Return the configuration with the latest keys. Raises ConfigurationError without a broker or a fleet key."""
+        with self._lock:
+            if found := _read_keys(self._config):
+                if found.fleet_key != self._seen.fleet_key:
+                    self._config = replace(self._config, fleet_key=found.fleet_key)
+                if found.writer_key and str(found.writer_key) != str(self._seen.writer_key):
+                    self._config = replace(self._config, writer_key=found.writer_key)
+                self._seen = found
+            return self._config.require_fleet()
+
+    def require_current(self, trust: Trust) -> CompleteConfig:
+        """Return `latest`. Raises ConfigurationError if its fleet key is retired, as by a rotation on another host."""
+        config = self.latest()
+        if set(config.fleet_key.read_key_ids).issubset(trust.old_read_keys):
+            raise ConfigurationError(KEY_ROTATED)
+        return config
+
+    def save(self, *, fleet_key: FleetKey | None = None, writer_key: Signer | None = None) -> None:
+        """Save a new key together with the latest other one. Raises StorageError."""
+        with self._lock:
+            latest = self.latest()
+            config = replace(
+                latest, fleet_key=fleet_key or latest.fleet_key, writer_key=writer_key or latest.writer_key
+            )
+            save_operator_config(config)
+            self._config = config
+            self._seen = _FileKeys(config.fleet_key, config.writer_key)
+
+
+def _read_keys(config: FleetConfig) -> _FileKeys | None:
+    """Return the keys in `operator.env`, or None if it is missing, damaged, or for another fleet or service."""
+    try:
+        variables = read_dotenv_files([Path(config.state_dir, ENVIRONMENT_FILE)])
+        saved = resolve_config(variables, environ={PREFIX + "INSTANCE": config.instance})
+        own_key, saved_key = config.require_fleet_key(), saved.require_fleet_key()
+    except (ConfigurationError, StorageError):
+        return None
+    if (saved_key.root, saved_key.service) != (own_key.root, own_key.service):
+        return None
+    return _FileKeys(saved_key, saved.writer_key)
