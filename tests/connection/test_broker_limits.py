@@ -16,7 +16,7 @@ from tars_settings.errors import BrokerError
 from tars_settings.fleet.push import publisher
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher
-from tars_settings.protocol.gossip import peer
+from tars_settings.protocol.gossip import catchup_timer
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.ui.views.page_state import describe_page
@@ -262,7 +262,7 @@ def repair_certificate(directory: Path) -> tuple[Mosquitto, Callable[[], object]
 def test_a_worker_recovers_without_a_restart_after(
     prepare: Callable[[Path], tuple[Mosquitto, Callable[[], object]]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(peer, "RETRY_INTERVAL_S", 0.2)
+    monkeypatch.setattr(catchup_timer, "RETRY_INTERVAL_S", 0.2)
     broker, repair = prepare(tmp_path)
     with broker:
         for name, value in BrokerFleet(broker, tmp_path).environment().items():

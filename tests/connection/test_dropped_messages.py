@@ -15,7 +15,8 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.fleet import session
 from tars_settings.fleet.operator_client import OperatorClient
 from tars_settings.protocol.events import Received
-from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, RETRY_INTERVAL_S, TIMEOUT_S
+from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, TIMEOUT_S
+from tars_settings.protocol.gossip.catchup_timer import RETRY_INTERVAL_S
 from tars_settings.testing.clock import FakeClock
 from tests.support.command_line import Person
 from tests.support.large_reads import check_large_reads, invent_workers, retain

@@ -5,6 +5,8 @@ from collections import defaultdict
 from collections.abc import Collection
 from random import Random
 
+from tars_settings.protocol.events import Subscribe, Subscribed
+
 MAX_WAIT_S = 2.0
 REPAIRS_BEFORE_BACKOFF = 5
 BACKOFF_WINDOW_S = 600.0
@@ -91,3 +93,33 @@ class Schedule:
     def frequent(self, now_s: float) -> list[str]:
         """Return the topics that have needed suspiciously many repairs."""
         return [topic for topic in sorted(self._once_frequent) if self.recent(topic, now_s) > REPAIRS_BEFORE_BACKOFF]
+
+
+class RepairProbe:
+    """Checks that no trust document is on its way, before a peer publishes its own during a catch-up (P2).
+
+    A stalled link may be holding back a newer document, and replacing it would let a removed writer push again. The
+    probe subscribes to an empty topic, so its acknowledgement arrives after all that the broker has sent before.
+    """
+
+    def __init__(self, empty_topic: str) -> None:
+        self.is_pending = False
+        """Whether the acknowledgement has yet to arrive."""
+        self._topic = empty_topic
+        self._has_stayed_silent = False
+
+    def send(self) -> Subscribe:
+        """Start the check, and return the subscription to send."""
+        self.is_pending = self._has_stayed_silent = True
+        return Subscribe((self._topic,))
+
+    def on_retained(self) -> None:
+        """Fail the check, because a late broker may have queued the document behind this retained message."""
+        self._has_stayed_silent = False
+
+    def on_subscribed(self, event: Subscribed) -> bool:
+        """Return whether this acknowledgement completes the check successfully. A denial is an answer too."""
+        if not self.is_pending or event.topics != (self._topic,):
+            return False
+        self.is_pending = False
+        return self._has_stayed_silent
