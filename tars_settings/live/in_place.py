@@ -2,6 +2,9 @@
 
 Only what a push changes is assigned, so references to nested models stay valid and the application's own state stays
 as it is. The object's fields share no model, dict, list or set with `live.current`.
+
+A dict or list that changes is replaced, so that a running loop over it is not disturbed. The new one *keeps* each model
+that has the same fields as before, under the same key or at the same position.
 """
 
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -23,15 +26,18 @@ from tars_settings.settings.state.object_tree import (
     PathSet,
     Tree,
     are_equal,
+    are_same,
     cached_names,
     children,
     detached,
     detached_attribute,
+    differs_publicly,
     has_type,
     is_cached_property,
     is_immutable,
     is_owner,
     is_private,
+    public_parts,
     tree_differences,
 )
 from tars_settings.settings.validation.attempt import run_attempt
@@ -40,6 +46,8 @@ from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
 S = TypeVar("S", bound=Settings)
 
+_KEPT = "<kept>"
+"""Starts the path of a kept model, so that the change of the dict or list around it does not overlap its attributes."""
 _ADVICE = "Correct the application's assignments, and restart it"
 _CONFLICT = f"pushes are validated without them, because they conflict with the fleet's values. {_ADVICE}"
 
@@ -187,6 +195,8 @@ class _Update:
         """What makes a cached result stale. That includes a value that the application had assigned in advance."""
         self._copies: dict[int, Any] = {}
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
+        self._planned: set[int] = set()
+        """The IDs of the application's models that have a counterpart. One that is in two places cannot follow both."""
 
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: AttributePath) -> None:
         """Record what to change in one *model* of the application's object, and in the models nested in it.
@@ -198,6 +208,7 @@ class _Update:
         old_values = children(before)
         new_values = children(new)
         self._copies[id(new)] = model
+        self._planned.add(id(model))
         names = old_values.keys() | new_values.keys()
         if not self._replaced:  # Most values of a large class are the very same objects in both snapshots.
             names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
@@ -206,13 +217,18 @@ class _Update:
         # Private attributes come last, because they may refer to a field.
         for name in sorted(names, key=is_private):
             child_path = (*path, name)
+            own_value = own_values.get(name)
+            seen_value = seen_values.get(name)
             old_value = old_values.get(name, MISSING)
             new_value = new_values.get(name, MISSING)
             is_nested_model = not is_private(name) and _is_mutable_model(new_value)
-            if is_nested_model and type(own_values.get(name)) is type(seen_values.get(name)) is type(new_value):
+            has_same_class = type(own_value) is type(seen_value) is type(new_value)
+            if is_nested_model and has_same_class and id(own_value) not in self._planned:
                 # Updated in place, because a module may hold this nested model.
-                self.plan(own_values[name], seen_values[name], old_value, new_value, child_path)
-            elif self._is_replaced(child_path, own_values.get(name), old_value, new_value):
+                self.plan(own_values[name], seen_value, old_value, new_value, child_path)
+            elif self._is_replaced(child_path, own_value, old_value, new_value):
+                if not is_private(name):
+                    self._keep_unchanged_models(own_value, seen_value, old_value, new_value, child_path)
                 changes[name] = detached_attribute(name, new_value, self._copies)
                 self._changed.add(child_path)
 
@@ -228,13 +244,39 @@ class _Update:
             _ModelChange(path=path, model=model, values=changes, fields_set=fields_set, fresh=new_values)
         )
 
+    def _keep_unchanged_models(self, own: Any, seen: Any, before: Any, new: Any, path: AttributePath) -> None:
+        """Plan to keep the models in a replaced value whose fields are unchanged, and with them their connections."""
+        if not type(own) is type(seen) is type(before) is type(new):
+            return
+        if own is before or id(new) in self._copies or id(own) in self._planned:
+            return  # It belongs to a snapshot, which must not change, or it is in another place too.
+
+        if has_type(new, (dict, list)):
+            own_items = public_parts(own) or {}
+            seen_items = public_parts(seen) or {}
+            old_items = public_parts(before) or {}
+            for key, item in (public_parts(new) or {}).items():
+                if not is_immutable(item):
+                    item_path = (*path, str(key))
+                    self._keep_unchanged_models(
+                        own_items.get(key), seen_items.get(key), old_items.get(key), item, item_path
+                    )
+        elif has_type(new, BaseModel) and is_owner(new) and not differs_publicly(own, new):
+            kept_path = (_KEPT, *path)
+            if own.model_fields_set != new.model_fields_set:
+                self._changed.add((*kept_path, "model_fields_set"))
+            self.plan(own, seen, before, new, kept_path)
+
     def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any) -> bool:
-        if is_private(path[-1]) and path in self._recomputed:
+        if is_private(path[-1]) and path[path.count(_KEPT) :] in self._recomputed:
             # The previous snapshot may differ only because the application has used it, or an object that it shares.
             is_shared = own is previous and not is_immutable(own)
             is_empty = value is None or (has_type(value, (dict, list, set)) and not value)
             if is_shared or is_empty:
                 return False
+        if path[0] == _KEPT:  # The snapshots were not compared inside lists.
+            is_reference = id(value) in self._copies
+            return is_reference or not are_same(previous, value)
         return self._outdated.overlaps(path) and self._updated.overlaps(path)
 
     def commit(self) -> None:

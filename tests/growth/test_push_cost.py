@@ -3,6 +3,7 @@
 import threading
 from itertools import count
 
+import pytest
 from pydantic import BaseModel, Field, model_validator
 
 from benchmarks.settings_classes import KEY, create_class, pushed_values
@@ -13,30 +14,64 @@ MAX_CALLS = 43_000
 """A tenth more than the supported versions of Python and pydantic need."""
 
 
-def test_a_push_takes_a_bounded_number_of_function_calls() -> None:
+def count_calls(fleet, settings, pushes):
+    """Join a settings object, and return the fewest function calls that its worker makes for one of the pushes."""
     calls = count()  # Advancing it is atomic.
 
     def record(_frame, event, _argument):
         if event in ("call", "c_call"):
             next(calls)
 
-    def count_push(value):
+    def count_push(values):
         before = next(calls)
-        result = fleet.push("gateway", {KEY: value})
-        assert (result.applied, result.unvalidated, getattr(settings, KEY)) == (("gateway@test",), (), value)
+        result = fleet.push("gateway", values)
+        assert (result.applied, result.unvalidated) == (("gateway@test",), ())
         return next(calls) - before
 
+    previous = threading.getprofile()
+    threading.setprofile(record)  # Only the worker starts threads from here on.
+    try:
+        with join(settings):
+            return min(count_push(values) for values in pushes)
+    finally:
+        threading.setprofile(previous)
+
+
+def test_a_push_takes_a_bounded_number_of_function_calls() -> None:
     with InMemoryFleet(manual_clock=True) as fleet:
         fleet.push("gateway", pushed_values(is_small=False))
         settings = create_class(Settings, is_small=False, service="gateway")()
-        previous = threading.getprofile()
-        threading.setprofile(record)  # Only the worker starts threads from here on.
-        try:
-            with join(settings):
-                fewest = min(count_push(value) for value in range(2, 6))
-        finally:
-            threading.setprofile(previous)
+        fewest = count_calls(fleet, settings, [{KEY: value} for value in range(2, 6)])
+    assert getattr(settings, KEY) == 5
     assert MAX_CALLS / 2 < fewest <= MAX_CALLS
+
+
+class Camera(BaseModel):
+    url: str = ""
+    days: int = 7
+    _stream: object = None
+
+
+def count_calls_for_cameras(container, size):
+    """Return the calls for a push that changes the first camera in a dict or list."""
+    cameras = [{"url": f"rtsp://{number}"} for number in range(size)]
+    if container is dict:
+        annotation, default = dict[str, Camera], {f"camera{number}": it for number, it in enumerate(cameras)}
+        pushes = [{"cameras.camera0.days": days} for days in (1, 2, 3)]
+    else:
+        annotation, default = list[Camera], cameras
+        pushes = [{"cameras": [{"days": days}, *cameras[1:]]} for days in (1, 2, 3)]
+
+    class Gateway(Settings, service="gateway"):
+        cameras: annotation = default
+
+    with InMemoryFleet(manual_clock=True) as fleet:
+        return count_calls(fleet, Gateway(), pushes)
+
+
+@pytest.mark.parametrize("container", [dict, list])
+def test_ten_times_the_models_take_at_most_twelve_times_the_calls(container) -> None:
+    assert count_calls_for_cameras(container, 300) <= 12 * count_calls_for_cameras(container, 30)
 
 
 def test_a_push_runs_the_validator_of_an_unrelated_nested_model_six_times(tars_fleet: InMemoryFleet) -> None:

@@ -10,6 +10,7 @@ and never copied: a copy can be expensive, and its finaliser would close what it
 import copy
 import dataclasses
 import inspect
+from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -71,6 +72,43 @@ def are_same(value: Any, other: Any) -> bool:
         return all(are_equal(own.get(name, attribute), attribute) for name, attribute in others.items())
     except Exception:  # User types can raise anything.
         return False
+
+
+def differs_publicly(value: Any, other: Any, above: tuple[int, ...] = ()) -> bool:
+    """Return whether two values differ in more than private attributes, which pydantic's `==` compares too.
+
+    *above* has the IDs of the objects that contain *value*, to which it may refer back.
+    """
+    if value is other or id(value) in above:
+        return False
+    if not has_type(value, BaseModel) and are_equal(value, other):
+        return False
+    parts = public_parts(value)
+    other_parts = public_parts(other)
+    if parts is None or other_parts is None or type(value) is not type(other) or parts.keys() != other_parts.keys():
+        return True
+    if has_type(value, OrderedDict) and list(parts) != list(other_parts):
+        return True
+    above = (*above, id(value))
+    for name, part in parts.items():
+        if part is not other_parts[name] and differs_publicly(part, other_parts[name], above):
+            return True
+    return False
+
+
+def public_parts(value: Any) -> Mapping[Any, Any] | None:
+    """Return the items of a container by key or position, or the fields of a model or dataclass. Otherwise, None."""
+    if has_type(value, BaseModel):
+        attributes = vars(value)
+        fields = {name: attributes.get(name, MISSING) for name in value.__pydantic_fields__}
+        return fields | (value.model_extra or {})
+    if has_type(value, dict):
+        return dict(value)
+    if has_type(value, (list, tuple, deque)):
+        return dict(enumerate(value))
+    if is_owner(value):
+        return {name: part for name, part in children(value).items() if not is_private(name)}
+    return None
 
 
 def cached_names(owner: Any) -> list[str]:
@@ -255,7 +293,8 @@ def set_child(node: Any, name: str, value: Any) -> None:
 def detached(value: T, copies: dict[int, Any] | None = None) -> T:
     """Return a copy that shares no model, dataclass, dict, list or set with the public part of a value.
 
-    Everything else is shared. *copies* maps the ID of each object that was already copied to its copy.
+    Everything else is shared, and so is a read-only container that cannot be copied. *copies* maps the ID of each
+    object that was already copied to its copy.
     """
     if type(value) in _SCALARS or _has_finaliser(type(value)):
         return value
@@ -273,12 +312,19 @@ def _copy_container(value: Any, copies: dict[int, Any]) -> Any:
     if not attributes and not isinstance(value, _MUTABLE):
         return value
 
-    result = copy.copy(value)
+    try:
+        result = copy.copy(value)
+    except Exception:  # A read-only dict or list can raise anything when `copy` fills the new one.
+        return value
+    if result is value:
+        return value
+
     copies[id(value)] = result  # Before the contents, which may refer back to the value.
+    # The methods of a subclass are bypassed: they may refuse a change, or add to an entry as a `Counter` does.
     if isinstance(value, list):
-        result[:] = [detached(item, copies) for item in value]
+        list.__setitem__(result, slice(None), [detached(item, copies) for item in value])
     elif isinstance(value, dict):
-        result.update({name: detached(item, copies) for name, item in tuple(value.items())})
+        dict.update(result, {name: detached(item, copies) for name, item in tuple(dict.items(value))})
     elif isinstance(value, RootModel):
         set_child(result, "root", detached(value.root, copies))
     elif attributes:
