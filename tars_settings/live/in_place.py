@@ -218,17 +218,16 @@ class _Update:
         for name in sorted(names, key=is_private):
             child_path = (*path, name)
             own_value = own_values.get(name)
-            seen_value = seen_values.get(name)
             old_value = old_values.get(name, MISSING)
             new_value = new_values.get(name, MISSING)
             is_nested_model = not is_private(name) and _is_mutable_model(new_value)
-            has_same_class = type(own_value) is type(seen_value) is type(new_value)
-            if is_nested_model and has_same_class and id(own_value) not in self._planned:
+            is_same_model = is_nested_model and type(own_value) is type(seen_values.get(name)) is type(new_value)
+            if is_same_model and id(own_value) not in self._planned:
                 # Updated in place, because a module may hold this nested model.
-                self.plan(own_values[name], seen_value, old_value, new_value, child_path)
+                self.plan(own_values[name], seen_values[name], old_value, new_value, child_path)
             elif self._is_replaced(child_path, own_value, old_value, new_value):
                 if not is_private(name):
-                    self._keep_unchanged_models(own_value, seen_value, old_value, new_value, child_path)
+                    self._keep_unchanged_models(own_value, seen_values.get(name), old_value, new_value, child_path)
                 changes[name] = detached_attribute(name, new_value, self._copies)
                 self._changed.add(child_path)
 
