@@ -144,5 +144,7 @@ def test_a_dict_that_is_its_own_copy_leaves_earlier_snapshots_alone(tars_fleet):
     live = tars_fleet.join(settings)
     tars_fleet.push("app", {"name": "shop"})
     earlier = live.current
+    door = earlier.cameras["door"]
     tars_fleet.push("app", {"name": "farm"})
-    assert (earlier.cameras["door"]._label, settings.cameras["door"]._label) == ("shop", "farm")
+    assert earlier.cameras["door"] is door
+    assert (door._label, settings.cameras["door"]._label) == ("shop", "farm")
