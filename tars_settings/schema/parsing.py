@@ -29,7 +29,7 @@ _ISO_DURATION = re.compile(r"P(\d+D)?(?:T(\d+H)?(\d+M)?([\d.]+S)?)?")
 _SCALAR_TYPES = ("boolean", "integer", "number", "null")
 MAX_INLINE_JSON_LENGTH = 40
 _UNKNOWN = Schema()
-_INTEGER = Schema("integer")
+_NUMBER = Schema(any_of=(Schema("integer"), Schema("number")))
 _ANY = Schema("any")
 """The item type of a known but untyped list or dict."""
 
@@ -60,7 +60,7 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
             continue
         candidates = [_parse_input(schema, key, value) for schema in known]
         schemas_agree = len(set(map(repr, candidates))) == 1
-        result[key] = candidates[0] if schemas_agree else _parse_disputed(known, key, value, fallback=candidates[0])
+        result[key] = candidates[0] if schemas_agree else _parse_disputed(known, key, value, candidates)
     return result
 
 
@@ -91,15 +91,20 @@ def _parse_input(schema: Schema, key: str, value: Any) -> Any:
     return match_choices(parts, parse_value(parts, value))
 
 
-def _parse_disputed(schemas: Sequence[Schema], key: str, value: Any, *, fallback: Any) -> Any:
-    """Return a value with the strings unparsed that the schemas disagree about, or *fallback* if any rejects that."""
+def _parse_disputed(schemas: Sequence[Schema], key: str, value: Any, candidates: Sequence[Any]) -> Any:
+    """Return a value with the strings unparsed that the schemas disagree about.
+
+    If a schema rejects that, return one of their own *candidates*, if possible one that all of them accept.
+    """
     if isinstance(value, str):
         unparsed = str(value)
     else:
         parts = _find_in_all(schemas, key)
         unparsed = match_choices(parts, parse_value(parts, value))
-    is_valid = not any(validation_error(schema, key, unparsed) for schema in schemas)
-    return unparsed if is_valid else fallback
+    for candidate in (unparsed, *candidates):
+        if not any(validation_error(schema, key, candidate) for schema in schemas):
+            return candidate
+    return candidates[0]
 
 
 def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False) -> Any:
@@ -169,18 +174,22 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
     if all(part == _UNKNOWN for part in parts):
         return _guess(text)
 
-    options = options_of(parts)
-    parsers = {part.parser for part in (*parts, *options)}
+    members = options_of(parts)
+    options = options_of(members)  # A member can be a union too, as in `Alias | None`.
+    parsers = {part.parser for part in (*parts, *members, *options)}
     text = match_choices(parts, text)
     decoded = text
     if "text" not in parsers and any(option.type in ("array", "object") for option in options):
         decoded = match_choices(parts, _decode(text))  # Mirrors pydantic-settings.
 
-    has_custom_parser = parsers != {""}
-    if has_custom_parser:  # The schema cannot tell which interpretation is valid.
-        return decoded if isinstance(decoded, list | dict) else text
-    if decoded is None or _means_none(options, text):
+    is_null = decoded is None or _means_none(options, text)
+    if is_null and not any(part.parser for part in parts):  # In `Type | None`, the parser of `Type` never gets None.
         return None
+    has_custom_parser = parsers != {""}
+    has_nested_union = options != members
+    if has_custom_parser or has_nested_union:  # The validator cannot tell which interpretation is valid.
+        is_allowed_string = isinstance(decoded, str) and any(option.type == "string" for option in options)
+        return decoded if is_allowed_string or isinstance(decoded, list | dict) else text
     return _choose_interpretation(parts, text, decoded)
 
 
@@ -288,28 +297,29 @@ def _parse_shorthands(options: Sequence[Schema], text: str) -> Iterator[Any]:
         yield float(text.replace(",", "."))
 
     for option in options:
-        yield from _parse_integer_choices(option, text)
+        yield from _parse_number_choices(option, text)
         if option.type == "array" and _LIST.fullmatch(text):
             yield from _parse_lists(option, text)
 
 
-def _parse_integer_choices(option: Schema, text: str) -> list[Any]:
-    """Return the choices that equal the integer in a string. A `Literal[1, 2]` does not accept the string itself."""
+def _parse_number_choices(option: Schema, text: str) -> list[Any]:
+    """Return the choices that equal the number in a string. A `Literal[1, 2]` does not accept the string itself."""
     try:
-        number = ValueValidator([_INTEGER]).convert(text)
+        number = ValueValidator([_NUMBER]).convert(text)
     except ValueError:
         return []
     return [choice for choice in option.choices if choice == number]
 
 
 def _parse_lists(option: Schema, text: str) -> Iterator[list[Any]]:
-    """Yield a list without brackets as a list of durations if it can be one, and then as a list of strings."""
+    """Yield a list without brackets as durations if it can be, then as strings, then with each item's shorthand."""
     items = _split_items(text)
     if option.items:
         durations = _parse_durations(option.items.options, items)
         if durations:
             yield durations
     yield items
+    yield parse_value([option], items)
 
 
 def _split_items(text: str) -> list[str]:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Container, Sequence
 from typing import Any
 
+from tars_settings.durations import LAST_UNIT_HINT, lacks_last_unit
 from tars_settings.limits import MAX_OPTIONS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.mask import MASK, mask_value
 from tars_settings.schema.encoding import encode_value, is_ambiguous
@@ -173,7 +174,7 @@ def _format_error(error: Any, *, for_shell: bool, public_names: Container[str] |
     Unless *public_names* is None, the names of all other entries are masked.
     """
     texts = []
-    for line in error.errors(include_url=False, include_input=False, include_context=False)[:MAX_OPTIONS]:
+    for line in error.errors(include_url=False, include_context=False)[:MAX_OPTIONS]:
         if line["type"].startswith("none"):  # That the value could also be null does not help to correct it.
             continue
         place = ", ".join(_format_place(part, public_names) for part in line["loc"] if part != _MEMBER_LABEL)
@@ -199,6 +200,8 @@ def _format_requirement(line: Any, for_shell: bool) -> str:
     """Return what one error demands: an example if the type is wrong, or else pydantic's message, shortened."""
     if line["type"] == "missing":
         return "is missing"
+    if line["type"] == "time_delta_parsing" and lacks_last_unit(str(line["input"])):
+        return LAST_UNIT_HINT
     is_wrong_type = line["type"].endswith(("type", "parsing", "from_float", "inexact"))
     if is_wrong_type:
         examples = (_EXPECTED | _IN_SHELL) if for_shell else _EXPECTED

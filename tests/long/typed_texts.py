@@ -1,6 +1,7 @@
 """A typed text means what the same text means in the environment of a worker: `python -m tests.long.typed_texts`.
 
-Each type is tried with each text, once in the environment and once as a push. The command also changes the texts at
+Each type is tried with each text, once in the environment and once as a push. pydantic describes a named type in
+another way if two fields use it, so those types are also tried in such a class. The command also changes the texts at
 random, until it is interrupted.
 """
 
@@ -26,6 +27,7 @@ from unittest.mock import patch
 import msgspec
 from pydantic import BaseModel, BeforeValidator, Field, HttpUrl, SecretStr, StringConstraints
 from pydantic_settings import NoDecode
+from typing_extensions import TypeAliasType
 
 from tars_settings import Settings
 from tars_settings.cli.formats.read_values import read_object_file
@@ -48,6 +50,27 @@ class Level(IntEnum):
     LOW = 1
 
 
+class Shade(Enum):
+    RED = "RED"
+
+    @classmethod
+    def _missing_(cls, value: object) -> "Shade | None":
+        return cls.__members__.get(str(value).upper())
+
+
+class Speed(float, Enum):
+    HALF = 0.5
+    FULL = 1.0
+
+
+class Disk(BaseModel):
+    kind: Literal["disk"]
+
+
+class Bucket(BaseModel):
+    kind: Literal["bucket"]
+
+
 class Audio(BaseModel):
     a: int = 1
     b: str = "x"
@@ -65,7 +88,33 @@ def _from_hex(value: Any) -> Any:
     return int(value, 16) if isinstance(value, str) else value
 
 
+def _from_days(value: Any) -> Any:
+    return timedelta(days=int(value) % 1000) if isinstance(value, str) else value
+
+
+Words = TypeAliasType("Words", Annotated[list[str], BeforeValidator(_split)])
+Hexadecimal = TypeAliasType("Hexadecimal", Annotated[int, BeforeValidator(_from_hex)])
+Days = TypeAliasType("Days", Annotated[timedelta, BeforeValidator(_from_days)])
+Origins = Annotated[list[str] | str, BeforeValidator(_split)]
+Store = Annotated[Disk | Bucket, Field(discriminator="kind")]
+
+SHARED_TYPES: dict[Any, Any] = {
+    Words: [],
+    Hexadecimal: 0,
+    Hexadecimal | None: None,
+    Days: timedelta(0),
+    Days | None: None,
+    Shade: Shade.RED,
+    Shade | None: None,
+    Speed: Speed.FULL,
+    Literal[0.5, 1.5]: 0.5,
+    Origins | None: None,
+    Store | None: None,
+    HttpUrl | None: None,
+}
+"""The types that are also tried in a class where a second field uses them."""
 TYPES: dict[Any, Any] = {
+    **SHARED_TYPES,
     int: 0,
     Annotated[int, Field(ge=1, le=10)]: 5,
     float: 0.0,
@@ -108,7 +157,6 @@ TYPES: dict[Any, Any] = {
     Path: Path("x"),
     uuid.UUID: uuid.UUID(int=0),
     ipaddress.IPv4Address: ipaddress.IPv4Address("127.0.0.1"),
-    HttpUrl | None: None,
     re.Pattern: re.compile(""),
     SecretStr: SecretStr(""),
     Annotated[str, StringConstraints(strip_whitespace=True, to_lower=True, max_length=3)]: "",
@@ -120,9 +168,9 @@ TYPES: dict[Any, Any] = {
 _TEXTS = """
 0|1|5|007|-3|+3|1_000|.5|5.|1.0|1.10|1e5|0,5|1,000|5%|ff|0x10|inf|nan|1e400|12345678901234567890123|0.1234567890123456789
 true|TRUE|yes|on|off|t|n|null|None|~|red|RED|a|A|a,b|a, b|a,|1,2|1;2|[1,2]|["a","b"]|["a", 1]|[a,b]|['a']|[]|"x"|"5"|'x'
-{}|{"a":5}|{"a":"5"}|{"a":"x"}|{"c":5}|[{"a":"5"}]|[NaN]|12:30|2359|12:30:15|2026-01-01|2026-01-01T00:00:00Z
+{}|{"a":5}|{"a":"5"}|{"a":"x"}|{"c":5}|[{"a":"5"}]|[NaN]|{"kind":"disk"}|0.5|12:30|2359|12:30:15|2026-01-01|2026-01-01T00:00:00Z
 2026-01-01 12:00|20260101|1767225600
-90|90s|10m|1h30m|10m,1h|1d|PT10M|-PT10M|00:10:00|10 MB|é|  padded  |a=b|x #y|$HOME|${HOME}
+90|90s|10m|1h30m|1h30|10m,1h|1d|PT10M|-PT10M|00:10:00|10 MB|é|  padded  |a=b|x #y|$HOME|${HOME}
 http://x.example/|127.0.0.1|/etc/x|1/3|00000000-0000-0000-0000-000000000001
 """
 TEXTS = ["", " ", "a\nb", *_TEXTS.strip().replace("\n", "|").split("|")]
@@ -130,32 +178,45 @@ TEXTS = ["", " ", "a\nb", *_TEXTS.strip().replace("\n", "|").split("|")]
 FRIENDLY = [
     (r"[^]\[{}\"]*", r"list|set|tuple"),  # a list without brackets
     (r"(?i)\s*([-+\d._e]+|(\d+d)?(\d+h)?(\d+m(in)?)?([\d.]+s?)?([\d.]+ms)?|10m,1h)\s*", r"timedelta"),
-    (r"\s*[-+]?(0,\d+|\d+,(\d{1,2}|\d{4,}))\s*", r"float|Decimal"),  # But 1,000 can also be a thousand.
+    (
+        r"\s*[-+]?(0,\d+|\d+,(\d{1,2}|\d{4,}))\s*",
+        r"float|Decimal|Speed|Literal\[0.5",
+    ),  # But 1,000 can also be a thousand.
     (r"(?i)\s*null\s*", r"None"),
     (r"\s*\".*\"\s*", r"."),  # JSON
     (r"\s*[+0]*[12](\.0*)?\s*", r"Literal\[1, 2\]"),
-    (r"(?s).*", r"list.*_split"),  # The parser of the class gets texts that are not JSON.
+    (r"\s*\+?[\d._]+(e[-+]?\d+)?\s*", r"Literal\[0.5"),
+    (r"(?s).*", r"list.*_split|Words"),  # The parser of the class gets texts that are not JSON.
 ]
 """Texts that are not valid in the environment, and the types for which they have a meaning in a push."""
 EXCEPTIONS = [
-    (r"\s*null\s*", r"list|set|tuple|dict|Audio|Strict"),  # pydantic-settings ignores it.
+    (r"\s*null\s*", r"list|set|tuple|dict|Audio|Strict|Words"),  # pydantic-settings ignores it.
 ]
 REFUSED = "refused"
 PLAIN = r"""[^]['"{}#]*(?<! )"""
 """Texts without quotation marks, brackets and outer blanks, which have a meaning of their own in a file."""
-SEVERAL_MEANINGS = r"Any|\| str|int \| float|Validator"
+SEVERAL_MEANINGS = r"Any|\| str|int \| float|Validator|Hexadecimal|Days"
 """Types for which `5` in a file is a number, and a text in the environment."""
 
 
-def _make_model(type_: Any) -> tuple[type[Settings], Schema]:
-    namespace = {"__annotations__": {"value": type_}, "value": TYPES[type_], "__module__": __name__}
+def _make_model(type_: Any, *, is_shared: bool = False) -> tuple[type[Settings], Schema]:
+    names = ("value", "second_value") if is_shared else ("value",)
+    defaults = dict.fromkeys(names, TYPES[type_])
+    namespace = {"__annotations__": dict.fromkeys(names, type_), "__module__": __name__, **defaults}
     model = type("TextSettings", (Settings,), namespace)
     return model, parse_schema(encode_schema(model))
 
 
 def find_differences(type_: Any, texts: list[str]) -> Iterator[str]:
     """Yield the texts that mean something else in a push."""
-    model, schema = _make_model(type_)
+    yield from _find_differences(type_, texts, is_shared=False)
+    if type_ in SHARED_TYPES:
+        for difference in _find_differences(type_, texts, is_shared=True):
+            yield f"{difference}, if two fields use the type"
+
+
+def _find_differences(type_: Any, texts: list[str], *, is_shared: bool) -> Iterator[str]:
+    model, schema = _make_model(type_, is_shared=is_shared)
     for text in texts:
         expected = _read_environment(model, text)
         found = _push(model, schema, parse_text(schema, "value", text))

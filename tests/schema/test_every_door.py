@@ -105,6 +105,14 @@ def test_an_entry_is_parsed_by_its_type(tars_fleet, doors, type_, typed, stored)
         tars_fleet.push("app", unset=["entries"])
 
 
+@pytest.mark.parametrize("door", DOORS)
+def test_an_hour_and_thirty_is_refused_with_a_hint(tars_fleet, doors, door):
+    tars_fleet.join(with_entries(timedelta))
+    with pytest.raises(AssertionError, match="must end with a unit, as in 1h30m"):
+        door(doors, "entries", {"a": "1h30"})
+    assert tars_fleet.values("app") == {}
+
+
 def test_a_field_of_an_item_is_parsed_under_its_alias(tars_fleet):
     tars_fleet.join(with_entries(list[Relay]))
     assert tars_fleet.parse("app", {"entries.a": [{"is-on": "off"}]}) == {"entries.a": [{"is-on": False}]}

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from itertools import product
+from typing import Any
 
 from msgspec import UNSET
 
@@ -154,7 +155,8 @@ class ReleaseChanges:
         if len(new_parts) != len(old_parts):
             return False
         for (part_key, new_part), (_, old_part) in zip(new_parts, old_parts, strict=True):
-            if new_part.default != old_part.default and not self._is_left_to_enclosing_default(part_key, new_part):
+            is_same = _is_same_default(new_part.default, old_part.default)
+            if not is_same and not self._is_left_to_enclosing_default(part_key, new_part):
                 return False
         return True
 
@@ -168,6 +170,15 @@ class ReleaseChanges:
             return False
         info = path[-1].info
         return info is None or info.default_factory is None
+
+
+def _is_same_default(new: Any, old: Any) -> bool:
+    """Return whether two published defaults are equal. Workers up to 0.14.0 publish infinity and NaN as None."""
+    if isinstance(new, dict) and isinstance(old, dict):
+        return new.keys() == old.keys() and all(_is_same_default(new[name], old[name]) for name in new)
+    if isinstance(new, list) and isinstance(old, list):
+        return len(new) == len(old) and all(map(_is_same_default, new, old))
+    return bool(new == old) or (old is None and new in ("inf", "-inf", "nan"))
 
 
 def _variables_of(definitions: Iterable[Schema]) -> set[str]:

@@ -113,9 +113,10 @@ def format_description(info: SettingInfo) -> str:
 
 
 def format_type(info: SettingInfo) -> str:
-    """Format a setting's type with its constraints, or its choices."""
+    """Format a setting's type with its constraints or choices, such as `integer or one of auto`."""
     if info.choices:
-        return format_constraints(info)
+        other_types = [name for name in format_type_name(info).split(" or ") if name != "choice"]
+        return " or ".join((*other_types, format_constraints(info)))
     return " ".join(filter(None, (format_type_name(info), format_constraints(info))))
 
 
