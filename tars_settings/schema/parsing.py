@@ -312,14 +312,15 @@ def _parse_number_choices(option: Schema, text: str) -> list[Any]:
 
 
 def _parse_lists(option: Schema, text: str) -> Iterator[list[Any]]:
-    """Yield a list without brackets as durations if it can be, then as strings, then with each item's shorthand."""
+    """Yield a list without brackets as a list of durations if it can be one, and then as a list of strings."""
     items = _split_items(text)
     if option.items:
         durations = _parse_durations(option.items.options, items)
         if durations:
             yield durations
     yield items
-    yield parse_value([option], items)
+    if option.items and _allows_format(option.items.options, "duration"):
+        yield parse_value([option], items)  # For `10m,1h30`, the error then names only the second item.
 
 
 def _split_items(text: str) -> list[str]:

@@ -99,7 +99,7 @@ def with_fields(type_: Any, default: Any, names=("value",)) -> type[Settings]:
         (HttpUrl | None, "http://hooks.invalid", "null", None),
         (Speed, Speed.FULL, "0.5", Speed.HALF),
         (Literal[0.5, 1.5], 1.5, "0.5", 0.5),
-        (list[Speed], [], "0.5,1", [Speed.HALF, Speed.FULL]),
+        (list[Speed], [], '["0.5", 1]', [Speed.HALF, Speed.FULL]),
         (Literal[1, 2**53 + 1], 1, str(2**53 + 1), 2**53 + 1),
         (timedelta, timedelta(0), "1m30", timedelta(seconds=90)),
     ],
