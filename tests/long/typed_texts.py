@@ -182,10 +182,9 @@ FRIENDLY = [
         r"\s*[-+]?(0,\d+|\d+,(\d{1,2}|\d{4,}))\s*",
         r"float|Decimal|Speed|Literal\[0.5",
     ),  # But 1,000 can also be a thousand.
-    (r"(?i)\s*null\s*", r"None"),
+    (r"(?i)\s*null\s*", r"None|Optional"),
     (r"\s*\".*\"\s*", r"."),  # JSON
-    (r"\s*[+0]*[12](\.0*)?\s*", r"Literal\[1, 2\]"),
-    (r"\s*\+?[\d._]+(e[-+]?\d+)?\s*", r"Literal\[0.5"),
+    (r"\s*\+?[\d._]+(e[-+]?\d+)?\s*", r"Literal\[\d|Level"),  # a number that equals a choice
     (r"(?s).*", r"list.*_split|Words"),  # The parser of the class gets texts that are not JSON.
 ]
 """Texts that are not valid in the environment, and the types for which they have a meaning in a push."""
