@@ -63,6 +63,13 @@ def with_fleet_settings(fleet: InMemoryFleet, ann: Person, scope: str) -> None:
     assert fleet.push(scope, read | {"beside_computed.a": entry}).is_ok
 
 
+def with_fleet_get(fleet: InMemoryFleet, ann: Person, scope: str) -> None:
+    read = {key: fleet.get(scope, key) for key in ("devices", "deduplicated", "by_name")}
+    read["devices"][0]["name"] = read["deduplicated"][0] = read["by_name"]["a"]["name"] = "valve"
+    read["beside_computed.a.name"] = rename(fleet.get(scope, "beside_computed.a.name"))
+    assert fleet.push(scope, read).is_ok
+
+
 def with_edit(fleet: InMemoryFleet, ann: Person, scope: str) -> None:
     with patch.dict(os.environ, VISUAL="sed -i.old -e '/pump/s/^# //' -e s/pump/valve/"):
         ann.type("edit", scope)
@@ -87,6 +94,7 @@ OWN = [(SERVICE, SERVICE), (GROUP, GROUP), (HOST, HOST)]
 INHERITED = [(SERVICE, GROUP), (SERVICE, HOST), (GROUP, HOST)]
 ROUND_TRIPS = {
     with_fleet_settings: OWN + INHERITED,
+    with_fleet_get: OWN + INHERITED,
     with_edit: OWN + INHERITED,
     with_http_texts: OWN + INHERITED,
     with_saved_file: OWN,  # A file has each value in the scope that it was pushed to.
@@ -125,6 +133,15 @@ def test_the_api_gives_the_value_that_a_worker_holds_beside_the_text_to_edit(
     devices, *_, beside_computed = client.get("/api/settings", params={"scope": HOST}).json()["settings"]
     assert (devices["value"][0]["address"], json.loads(devices["text"])[0]["address"]) == (99, 100)
     assert list(json.loads(beside_computed["text"])) == ["spare", "a"]
+
+
+@pytest.mark.in_memory
+def test_get_names_the_misspelt_field_of_an_entry(ann: Person, join: Join) -> None:
+    join("gw01", GatewaySettings)
+    ann.type("push", SERVICE, "by_name.a.name=pump")
+    assert "Did you mean by_name.a.baud?" in ann.type("get", SERVICE, "by_name.a.buad", exit_code=1)
+    assert "by_name.a has no field colour" in ann.type("get", SERVICE, "by_name.a.colour", exit_code=1)
+    assert "no pushed or default entry" in ann.type("get", SERVICE, "by_name.10.0.0.1", exit_code=1)
 
 
 class LimitSettings(Settings, service="limits"):
@@ -213,9 +230,6 @@ def test_the_script_of_the_guide_adds_one_item_with_each_push(ann: Person, join:
     live = join("gw01", GatewaySettings)
     program = [sys.executable, "-c", read_file("change/scripting.rst", "add_device.py")]
     names = ["pump", "valve", "fan"]
-    first = subprocess.run([*program, "pump"], env=os.environ | ann.environment, capture_output=True, check=False)
-    assert b"default_factory is not published" in first.stderr
-    ann.type("push", SERVICE, "devices:=[]")
     for count, name in enumerate(names, start=1):
         subprocess.run([*program, name], env=os.environ | ann.environment, check=True)
         assert [device.name for device in live.current.devices] == names[:count]

@@ -25,6 +25,7 @@ class AppSettings(Settings, service="app"):
 SNAPSHOT_READS = {
     "services": lambda it: it.services(),
     "workers": lambda it: it.workers(),
+    "get": lambda it: [it.get("app", key) for key in ("hosts", "routes", "routes.default", "never_pushed")],
     "values": lambda it: it.values("app@kitchen"),
     "settings": lambda it: it.settings("app"),
     "rollouts": lambda it: it.rollouts("app"),

@@ -33,8 +33,9 @@ from tars_settings.fleet.snapshot import (
     Setting,
     masked_settings,
 )
+from tars_settings.fleet.snapshot.single_value import look_up_in
+from tars_settings.fleet.snapshot.suggestions import find_unknown_field
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import look_up
 from tars_settings.protocol.names import is_at_or_above, overlap, quote_name
 from tars_settings.schema.lookup import suggest
 from tars_settings.text import to_text
@@ -96,13 +97,15 @@ def _show_value(value: Any, notes: Sequence[str]) -> Result:
 def _get_entry(snapshot: FleetSnapshot, scope: str, setting: Setting, key: str, notes: Sequence[str]) -> Any:
     """Return the entry of a dict at *key*. Raises ObjectionError, which includes the *notes*, if there is none."""
     parent = setting.info.key
-    path = key.removeprefix(f"{parent}.")
     if setting.value == MASK:  # The whole dict is masked. A worker does not say which entries its own one has.
         revealed = masked_settings(snapshot, scope, parent, reveal=True)
-        if setting.source or any(look_up(other.value, path) is not UNSET for other in revealed):
+        if setting.source or any(look_up_in(other, key) is not UNSET for other in revealed):
             return MASK
-    elif (value := look_up(setting.value, path)) is not UNSET:
+    elif (value := look_up_in(setting, key)) is not UNSET:
         return value
+    field = find_unknown_field(key, snapshot.classes_of(scope).schemas)
+    if field and (field.meant or look_up_in(setting, field.model_key) is not UNSET):
+        raise ObjectionError(field.describe(), is_mistake=True)
     names = [f"{parent}.{quote_name(name)}" for name in setting.value] if isinstance(setting.value, dict) else []
     kind = "entry" if setting.source else "pushed or default entry"
     raise ObjectionError(" ".join([f"{scope} has no {kind} {key}.{suggest(key, names)}", *notes]), is_mistake=True)

@@ -44,11 +44,20 @@ def check_get(world, scope, key):
     assert output.exit_code == 0, "get has failed"
     stated = output.data
     _check_source(world, scope, key, stated)
+    _check_python_get(world, scope, key, stated)
     named = set()
     for warning in output.stderr.splitlines():
         named |= _check_warning(world, scope, key, stated, warning)
     for application in _find_outliers(world, scope, key, stated):
         assert application in named, f"get does not warn of {_describe(application, key)}"
+
+
+def _check_python_get(world, scope, key, stated):
+    """`Fleet.get` may not know a value. Otherwise it agrees with the command, unless that has queried a worker."""
+    unknown = object()
+    value = world.surfaces.read(scope, key, unknown)
+    if value is not unknown and not world.find(scope):
+        assert value == stated, f"Fleet.get returns {value}, and the command {stated}"
 
 
 def _check_warning(world, scope, key, stated, warning):

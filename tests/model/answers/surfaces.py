@@ -51,6 +51,10 @@ class Surfaces:
         result = self.run_for_text(*arguments, "--json")
         return Output(result.exit_code, [json.loads(line) for line in result.stdout.splitlines()], result.stderr)
 
+    def read(self, scope, key, default):
+        """Return a value as a script reads it."""
+        return self._fleet.get(scope, key, default)
+
     def get(self, route, **query):
         response = self._request("GET", route, urlencode(query), "")
         assert response.status == 200, f"GET {route} has failed"
