@@ -31,10 +31,10 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     Setting,
+    find_unknown_field,
+    look_up_in,
     masked_settings,
 )
-from tars_settings.fleet.snapshot.single_value import look_up_in
-from tars_settings.fleet.snapshot.suggestions import find_unknown_field
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import is_at_or_above, overlap, quote_name
 from tars_settings.schema.lookup import suggest
