@@ -6,10 +6,11 @@ The application's frames keep their variables, also where the library has called
 
 import inspect
 import sys
+import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
-from traceback import walk_tb
+from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Any, TypeVar, cast
 
@@ -67,12 +68,26 @@ def clear_locals(error: BaseException) -> None:
         error.__traceback__ = error.__traceback__.tb_next
 
 
+def warn_caller(message: str) -> None:
+    """Issue a RuntimeWarning at the line that has called the library, however many wrappers lie in between."""
+    level = 1
+    for frame, _ in walk_stack(inspect.currentframe()):
+        if _package_of(frame) not in ("tars_settings", "contextlib"):
+            break
+        level += 1
+    warnings.warn(message, RuntimeWarning, stacklevel=level)
+
+
+def _package_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
+
+
 def _library_frames(error: BaseException) -> set[FrameType]:
     frames: set[FrameType] = set()
     for cause in _with_causes(error):
         is_library = False
         for frame, _ in walk_tb(cause.__traceback__):
-            package = str(frame.f_globals.get("__name__")).partition(".")[0]
+            package = _package_of(frame)
             if package == "tars_settings" or frame in frames:  # A cause starts in the frame that has caught it.
                 is_library = True
             elif package not in _DEPENDENCIES:

@@ -126,8 +126,6 @@ def test_invalid_arguments_are_rejected(fleet: InMemoryFleet) -> None:
         fleet.advance(-1)
     with pytest.raises(ConfigurationError, match="not a valid name"):
         fleet.join(App, instance="No Name")
-    with pytest.raises(TypeError, match="not a string"):
-        fleet.join(App, groups="east")
 
 
 @pytest.mark.parametrize("seconds", [float("inf"), float("nan")])

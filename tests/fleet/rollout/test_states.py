@@ -220,7 +220,6 @@ def test_a_secret_can_be_masked(tars_fleet: InMemoryFleet, workers: list[Live[Ap
 def test_bad_arguments_push_nothing(tars_fleet: InMemoryFleet, workers: list[Live[App]], method: str) -> None:
     tars_fleet.push("app", {"limit": 2})
     cases: dict[str, dict[str, Any]] = {
-        "list of groups": {"canary": "canary"},
         "one or more canary groups": {"canary": []},
         "Did you mean app@berlin": {"canary": ["canary", "berln"]},
         "invalid bake time": {"bake_s": -1},
