@@ -36,6 +36,7 @@ def worker(tars_fleet):
 
 # Each row has a method, its mistaken arguments, and those that were meant.
 READS = [
+    ("get", (APP, RATE), ("app", "rate")),
     *[
         (method, (APP,), ("app",))
         for method in (
