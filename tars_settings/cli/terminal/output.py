@@ -127,16 +127,27 @@ def is_interactive() -> bool:
 
 
 def confirm(question: str, *, default: bool = False) -> bool:
-    """Prompt for yes or no. Enter selects the default. Returns False without a terminal."""
+    """Prompt for yes or no. Enter selects the default. Returns False after Ctrl-D, or without a terminal."""
+    return ask_yes_or_no(question, default=default) is True
+
+
+def ask_yes_or_no(question: str, *, default: bool | None = None) -> bool | None:
+    """Prompt for yes or no. Returns None after Ctrl-D, or without a terminal.
+
+    Enter selects the default. Without one, it repeats the question: use that if both answers change something.
+    """
     answers = {"y": True, "yes": True, "n": False, "no": False, "": default}
+    choices = {True: "Y/n", False: "y/N", None: "y/n"}[default]
     while is_interactive():
-        warn(styled(f"{question} [{'Y/n' if default else 'y/N'}]:", "strong"), end=" ")
+        warn(styled(f"{question} [{choices}]:", "strong"), end=" ")
         line = sys.stdin.readline()
-        if not line:  # Ctrl-D
-            return False
-        if (answer := line.strip().lower()) in answers:
-            return answers[answer]
-    return False
+        if not line:  # Ctrl-D, which leaves the cursor after the question.
+            warn("")
+            return None
+        answer = answers.get(line.strip().lower())
+        if answer is not None:
+            return answer
+    return None
 
 
 def prompt_hidden(question: str) -> str:
