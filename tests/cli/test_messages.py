@@ -109,3 +109,7 @@ def test_yes_says_where_it_skips_validation(
     result = Person("ann", tmp_path).run(*(word.format(file=file) for word in line.split()))
     assert result.exit_code == 0
     assert ("--yes is the old name of --force, and skips validation" in result.stderr) == is_warned
+
+
+def test_an_unusable_path_is_an_error_without_a_traceback(ann: Person) -> None:
+    assert "File name too long" in ann.type("apply", "x" * 300, exit_code=3)

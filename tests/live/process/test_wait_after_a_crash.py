@@ -11,6 +11,7 @@ from tars_settings import Settings, join
 from tars_settings.connection.notifier import Notifier
 from tars_settings.live.process import ending
 from tests.support.expired_waits import record_expired_waits, replace_own_waits
+from tests.support.waiting import wait_for_worker
 from tests.support.worker_mishaps import stop_completely
 
 WAIT_S = 0.01
@@ -85,3 +86,18 @@ def test_a_class_that_joins_during_the_wait_waits_until_its_end(monkeypatch):
     with closing(join(Database)) as second, ThreadPoolExecutor() as threads, join(Api):
         starts.pop().result()
     assert was_over == [False, True]
+
+
+def test_a_start_after_an_interrupted_wait_acknowledges_pushes(fleet):
+    def interrupt(_notifier, _condition, _timeout_s):
+        raise KeyboardInterrupt
+
+    live = join(Api)
+    with replace_own_waits(interrupt), pytest.raises(KeyboardInterrupt):
+        live.start()
+    fleet.broker.start()
+    fleet.publish_trust()
+    with live, fleet.operator() as operator:
+        wait_for_worker(operator, "api")
+        result = operator.push("api", {"rate": 2})
+        assert (len(result.applied), live.current.rate) == (1, 2)
