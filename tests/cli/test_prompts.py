@@ -134,3 +134,10 @@ def test_an_empty_secret_is_pushed_as_the_hint_says(office: Office) -> None:
     assert "use api_key=" in office.ann.type_on_terminal("push", "stt-worker", "api_key", answers={"(hidden)": ENTER})
     office.ann.type("push", "stt-worker", "api_key=")
     assert not office.kitchen.current.api_key
+
+
+def test_ctrl_d_erases_no_secret_that_is_read_from_the_terminal(office: Office) -> None:
+    push_values(office)
+    shown = office.ann.type_on_terminal("push", "stt-worker", "api_key@-", answers={"": CTRL_D})
+    assert "use api_key=" in shown
+    assert office.kitchen.current.api_key.get_secret_value() == "made-up"
