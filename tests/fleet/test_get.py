@@ -103,7 +103,7 @@ def test_an_absent_or_unknown_value_needs_a_default(
         assert tars_fleet.push("app", values).is_ok
     for key in keys.split():
         assert tars_fleet.get("app", key, UNKNOWN) is UNKNOWN, key
-        with pytest.raises(PushError, match="no pushed value or known default"):
+        with pytest.raises(PushError, match=key):
             tars_fleet.get("app", key)
 
 
@@ -173,3 +173,27 @@ def test_a_required_setting_has_only_its_pushed_value(
     assert tars_fleet.get("job", "queue", UNKNOWN) is UNKNOWN
     tars_fleet.push("job", {"queue": "pushed"})
     assert tars_fleet.get("job", "queue") == "pushed"
+
+
+def test_the_error_tells_an_absent_entry_from_an_unknown_default(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.join(AppSettings)
+    with pytest.raises(PushError, match=r"no pushed or default entry levels\.web: pass `default=`"):
+        tars_fleet.get("app", "levels.web")
+    with pytest.raises(PushError, match=r"the value of urls is unknown.*push a whole value"):
+        tars_fleet.get("app", "urls")
+
+
+def test_an_empty_default_is_known_even_if_its_items_are_secret(tars_fleet: InMemoryFleet) -> None:
+    class Device(BaseModel):
+        password: SecretStr | None = None
+
+    class GatewaySettings(Settings, service="gateway"):
+        devices: list[Device] = []
+        keys: dict[str, SecretStr] = {}
+        built_in: dict[str, Device] = {"a": Device(password=SecretStr("x"))}
+
+    tars_fleet.join(GatewaySettings)
+    assert [tars_fleet.get("gateway", key, UNKNOWN) for key in ("devices", "keys", "built_in")] == [[], {}, UNKNOWN]
+    tars_fleet.push("gateway", {"keys.pay": "sesame", "built_in.b": {"password": "y"}})
+    assert tars_fleet.get("gateway", "keys") == {"pay": "sesame"}
+    assert tars_fleet.get("gateway", "built_in.b") == {"password": "y"}

@@ -72,6 +72,21 @@ class KnownValue:
             return value
         return value if self._replaces_default(key, value) else UNSET
 
+    def missing_error(self, scope: str, key: str) -> PushError:
+        """Return the error for a key at which `find` has found nothing."""
+        default = self._find_default()
+        own_key = self._setting.info.key
+        if default.kind == "absent":
+            return PushError(f"{key} has no value in {scope}, because {default.model_key} holds no such model")
+        if self._classes.is_required(own_key):
+            return PushError(f"{key} has no default, and no value is pushed to {scope}")
+        if default.kind == "known" and look_up_in(self._setting, key) is UNSET:
+            return PushError(f"{scope} has no pushed or default entry {key}", "pass `default=` if it may be absent")
+        return PushError(
+            f"the value of {key} is unknown: its default is computed or secret, or differs between classes",
+            f"push a whole value for {own_key} first",
+        )
+
     def _find_default(self) -> Default:
         """Return the default on which the classes agree. Those of offline workers count if none is online."""
         key = self._setting.info.key
@@ -102,8 +117,7 @@ class KnownValue:
         if not isinstance(value, dict):
             # The setting's value also has the entries of one class's default.
             return look_up(merge(self._assignments), key) is not UNSET
-        is_model = any(part.has_fields for part in self._classes.find(key))  # It keeps the fields of its default.
-        return key in whole_keys and not is_model
+        return key in whole_keys
 
 
 def _empty_default(parts: Sequence[Schema]) -> Default:
