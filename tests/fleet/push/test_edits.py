@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 import pytest
+from pydantic import Field
 
 from tars_settings import Fleet, PushError, Settings
 from tars_settings.fleet.push.edits import parse_edits
@@ -81,3 +82,55 @@ def test_an_edit_beside_a_deeply_nested_mask_does_not_push_the_mask(tars_fleet: 
     shown = tars_fleet.mask("proxy", {setting.info.key: setting.value for setting in tars_fleet.settings("proxy")})
     edits = parse_edits(tars_fleet.snapshot("proxy"), "proxy", {"routes": json.dumps(routes)}, shown)
     assert edits == ({"routes.db.weight": 2}, [])
+
+
+class RouterSettings(Settings, service="router"):
+    routes: dict[str, int] = Field(default_factory=dict)
+    pools: dict[str, dict[str, int]] = {}
+
+
+def push_edit(fleet: Fleet, scope: str, key: str, shown: dict[str, Any], edited: dict[str, Any]) -> None:
+    values, unset = parse_edits(fleet.snapshot(scope), scope, {key: json.dumps(edited)}, {key: shown})
+    fleet.push(scope, values, unset=unset)
+
+
+@pytest.mark.parametrize("scope", ["router", "router@berlin", "router@hall"])
+def test_the_first_entries_of_a_dict_keep_their_order(tars_fleet: InMemoryFleet, scope: str) -> None:
+    live = tars_fleet.join(RouterSettings, instance="hall", groups=["berlin"])
+    push_edit(tars_fleet, scope, "routes", {}, {"/api/v2": 1, "/api": 2, "/": 3})
+    assert list(live.current.routes) == ["/api/v2", "/api", "/"]
+
+
+def test_first_entries_do_not_replace_one_that_was_pushed_meanwhile(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(RouterSettings)
+    tars_fleet.push("router", {"routes.c": 3})
+    push_edit(tars_fleet, "router", "routes", {}, {"b": 1, "a": 2})
+    assert live.current.routes == {"a": 2, "b": 1, "c": 3}
+
+
+def test_first_entries_do_not_replace_one_that_is_temporarily_unset(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(RouterSettings)
+    tars_fleet.push("router", {"routes.c": 3})
+    tars_fleet.push("router", unset=["routes.c"], for_s=600)
+    epoch = tars_fleet.last_epoch("router")
+    push_edit(tars_fleet, "router", "routes", {}, {"b": 1, "a": 2})
+    tars_fleet.roll_back("router", epoch)
+    assert live.current.routes == {"a": 2, "b": 1, "c": 3}
+
+
+def test_an_entry_that_was_pushed_whole_is_pushed_whole_again(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(RouterSettings)
+    tars_fleet.push("router", {"pools.eu": {"b": 1, "a": 2}})
+    push_edit(tars_fleet, "router", "pools", {"eu": {"b": 1, "a": 2}}, {"eu": {"z": 0, "b": 5, "a": 2}})
+    assert list(live.current.pools["eu"].items()) == [("z", 0), ("b", 5), ("a", 2)]
+
+
+class PoolSettings(Settings, service="pool"):
+    pools: dict[str, dict[str, int]] = {"eu": {"a": 1, "b": 2}}
+
+
+def test_a_default_can_be_removed_from_an_entry_that_was_pushed_in_parts(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(PoolSettings, groups=["berlin"])
+    tars_fleet.push("pool@berlin", {"pools.eu.c": 3})
+    push_edit(tars_fleet, "pool@berlin", "pools", {"eu": {"a": 1, "b": 2, "c": 3}}, {"eu": {"b": 2, "c": 3}})
+    assert live.current.pools == {"eu": {"b": 2, "c": 3}}

@@ -1,0 +1,131 @@
+"""An edit of a dict of secrets copies no inherited or temporary entry, in `edit` and in the web UI's API."""
+
+import json
+import shlex
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from shutil import rmtree
+from typing import Any
+
+import pytest
+from pydantic import SecretStr
+from starlette.testclient import TestClient
+
+from tars_settings import Live, Settings
+from tars_settings.testing import InMemoryFleet
+from tars_settings.ui import create_app
+from tests.support.command_line import Person
+
+Edit = Callable[..., str]
+SCOPES = pytest.mark.parametrize(
+    ("above", "scope"), [("app", "app@berlin"), ("app@berlin", "app@hall"), ("_all", "app")]
+)
+
+
+class AppSettings(Settings, service="app"):
+    api_keys: dict[str, SecretStr] = {}
+    tokens: dict[str, dict[str, SecretStr]] = {}
+
+
+@pytest.fixture
+def live(tars_fleet: InMemoryFleet) -> Live[AppSettings]:
+    return tars_fleet.join(AppSettings, instance="hall", groups=["berlin"])
+
+
+@pytest.fixture(params=["api", "edit"])
+def edit(
+    request: pytest.FixtureRequest, tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Edit:
+    """Submits an edited value, and returns the response or the output."""
+
+    def with_api(scope: str, key: str, value: Any, *, is_refused: bool = False) -> str:
+        client = TestClient(create_app(tars_fleet, lambda _: "ann"))
+        response = client.post("/api/push", json={"scope": scope, "texts": {key: json.dumps(value)}})
+        assert response.is_client_error if is_refused else response.is_success, response.text
+        return response.text
+
+    def with_editor(scope: str, key: str, value: Any, *, is_refused: bool = False) -> str:
+        line = f"{key} = {json.dumps(value)}"
+        program = f"import sys; print({line!r}, file=open(sys.argv[1], 'a'))"
+        monkeypatch.setenv("VISUAL", shlex.join([sys.executable, "-c", program]))
+        output = Person("ann", tmp_path).type("edit", scope, exit_code=int(is_refused))
+        if is_refused:
+            rmtree(Path(output.splitlines()[-1].removeprefix("Your edits are saved in ")).parent)
+        return output
+
+    return with_api if request.param == "api" else with_editor
+
+
+def reveal(secrets: dict[str, SecretStr]) -> dict[str, str]:
+    return {name: secret.get_secret_value() for name, secret in secrets.items()}
+
+
+@SCOPES
+@pytest.mark.parametrize("for_s", [0, 600], ids=["permanent", "temporary"])
+def test_an_unchanged_secret_follows_its_next_rotation(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit, above: str, scope: str, for_s: int
+) -> None:
+    tars_fleet.push(above, {"api_keys.mail": "mail-old", "api_keys.pay": "pay-old"}, for_s=for_s)
+    edit(scope, "api_keys", {"mail": "mail-old", "pay": "pay-own"})
+    edit(scope, "api_keys", {"mail": "mail-old", "pay": "pay-own", "sms": "sms-own"})
+    tars_fleet.push(above, {"api_keys.mail": "mail-new", "api_keys.pay": "pay-new"})
+    assert reveal(live.current.api_keys) == {"mail": "mail-new", "pay": "pay-own", "sms": "sms-own"}
+
+
+def test_a_nested_secret_is_neither_copied_nor_removed(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit
+) -> None:
+    tars_fleet.push("app", {"tokens": {"eu.1": {"mail": "mail-old", "pay": "pay-old"}}})
+    edit("app@berlin", "tokens", {"eu.1": {"pay": "pay-own"}}, is_refused=True)
+    edit("app@berlin", "tokens", {"eu.1": {"mail": "mail-old", "pay": "pay-own"}})
+    tars_fleet.push("app", {"tokens": {"eu.1": {"mail": "mail-new", "pay": "pay-new"}}})
+    assert reveal(live.current.tokens["eu.1"]) == {"mail": "mail-new", "pay": "pay-own"}
+
+
+@SCOPES
+def test_removing_an_inherited_secret_is_refused_without_naming_it(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit, above: str, scope: str
+) -> None:
+    tars_fleet.push(above, {"api_keys": {"mail": "mail-old", "pay": "pay-old"}})
+    output = edit(scope, "api_keys", {"pay": "pay-own"}, is_refused=True)
+    assert f"api_keys omits an entry that {scope} inherits" in output
+    assert "mail" not in output
+    assert reveal(live.current.api_keys) == {"mail": "mail-old", "pay": "pay-old"}
+
+
+def test_removing_an_override_restores_the_inherited_secret(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit
+) -> None:
+    tars_fleet.push("app", {"api_keys": {"mail": "mail-old", "pay": "pay-old"}})
+    tars_fleet.push("app@berlin", {"api_keys.pay": "pay-own"})
+    edit("app@berlin", "api_keys", {"mail": "mail-old"})
+    assert reveal(live.current.api_keys) == {"mail": "mail-old", "pay": "pay-old"}
+
+
+def test_a_temporary_secret_is_not_made_permanent(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit
+) -> None:
+    tars_fleet.push("app", {"api_keys": {"mail": "mail-old", "pay": "pay-old"}})
+    tars_fleet.push("app", {"api_keys.mail": "mail-brief"}, for_s=600)
+    output = edit("app", "api_keys", {"mail": "mail-brief", "pay": "pay-new"}, is_refused=True)
+    assert "has a temporary value in app" in output
+    assert "mail" not in output
+    assert reveal(live.current.api_keys) == {"mail": "mail-brief", "pay": "pay-old"}
+
+
+def test_a_dotted_key_changes_one_secret(tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit) -> None:
+    tars_fleet.push("app", {"api_keys": {"mail": "mail-old", "pay": "pay-old"}})
+    edit("app@berlin", "api_keys.pay", 1234)
+    assert reveal(live.current.api_keys) == {"mail": "mail-old", "pay": "1234"}
+
+
+@pytest.mark.usefixtures("live")
+def test_the_check_of_an_edit_does_not_confirm_a_guess(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("app", {"api_keys.pay": "right"})
+    client = TestClient(create_app(tars_fleet, lambda _: "ann", reveal_secrets=False))
+    answers = []
+    for guess in "right", "wrong":
+        request = {"scope": "app@berlin", "key": "api_keys", "text": json.dumps({"pay": guess})}
+        answers.append(client.post("/api/check", json=request).raise_for_status().text.replace(guess, ""))
+    assert answers[0] == answers[1]
