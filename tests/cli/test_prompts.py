@@ -1,5 +1,6 @@
 """Ctrl-D or Enter at a prompt changes nothing."""
 
+import pty
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -138,6 +139,8 @@ def test_an_empty_secret_is_pushed_as_the_hint_says(office: Office) -> None:
 
 def test_ctrl_d_erases_no_secret_that_is_read_from_the_terminal(office: Office) -> None:
     push_values(office)
-    shown = office.ann.type_on_terminal("push", "stt-worker", "api_key@-", answers={"": CTRL_D})
-    assert "use api_key=" in shown
+    terminal, end = pty.openpty()
+    with open(terminal, "wb", buffering=0) as keyboard, open(end, "wb") as device:
+        keyboard.write(CTRL_D.encode())  # The command shows no prompt to wait for.
+        assert office.ann.start("push", "stt-worker", "api_key@-", stdin=device, stderr=device).wait(60) == 2
     assert office.kitchen.current.api_key.get_secret_value() == "made-up"
