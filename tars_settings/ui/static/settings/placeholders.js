@@ -11,12 +11,14 @@ export const isUnset = ({ text, assignment, source }) => text === null && !assig
 
 /**
  * Return why a setting's field has no text although workers hold a value: `empty`, `computed` or `set locally`.
+ * For an entry that its dict lacks, return `not set`.
  * @param {SettingAnswer} setting
  */
 export function unpublishedValue(setting) {
   const edited = here().edits[setting.info.key];
   const isLeftToWorkers = edited ? edited.isReset && edited.text === null : isUnset(setting);
   if (!isLeftToWorkers) return null;
+  if (rowOf(setting).has_no_fallback) return "not set";
   return rowOf(setting).factory ?? (setting.required && setting.set_locally > 0 ? "set locally" : null);
 }
 
