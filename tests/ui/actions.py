@@ -46,7 +46,8 @@ def open_history(page: Page) -> None:
 
 
 def row(page: Page, key: str) -> Locator:
-    return page.get_by_role("listitem").filter(has=control(page, key))
+    """Return the row of a setting or entry. The row of a dict contains those of its entries."""
+    return page.get_by_role("listitem").filter(has=control(page, key)).last
 
 
 def set_screen(page: Page, width: int, scheme: str = "light", height: int = 800) -> None:

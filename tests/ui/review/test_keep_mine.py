@@ -17,7 +17,7 @@ from tests.ui.actions import (
     row,
 )
 
-MANY = {f"n{number}": number for number in range(60)}
+MANY = {f"n{number}": number for number in range(301)}
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -48,7 +48,7 @@ def _defaults(fleet: InMemoryFleet, live: Any) -> None:
 
 
 def reveal(page: Page) -> None:
-    page.get_by_label("Show options").click()
+    control(page, "Show options").click()
     expect(page.get_by_label("Hide options")).to_be_visible()
 
 
@@ -65,7 +65,7 @@ def push_and_wait(page: Page) -> None:
 @pytest.mark.parametrize("rest", [{"db": {"port": 1}}, MANY], ids=["nested", "long"])
 def test_a_typed_dict_keeps_their_new_entries(page: Page, fleet: InMemoryFleet, live: Any, rest: Any) -> None:
     fleet.push("stt-worker", {"options": {"token": "old", "gone": 1, **rest}})
-    expect(page.get_by_label("Show options")).to_be_visible()
+    expect(control(page, "Show options")).to_be_visible()
     control(page, "options").fill(json.dumps({"token": "mine", **rest}))
     fleet.push("stt-worker", {"options.new": 2**53 + 1, "options.password": "theirs"})
     keep_mine_and_push(page)
@@ -87,17 +87,12 @@ def test_a_revealed_dict_keeps_their_new_secrets(
 
 
 @pytest.mark.parametrize("theirs", [{"db": {"port": 1}}, MANY], ids=["nested", "long"])
-def test_their_entries_may_outgrow_the_entry_editor(page: Page, fleet: InMemoryFleet, live: Any, theirs: Any) -> None:
+def test_an_edit_whose_row_is_gone_is_not_pushed_unseen(page: Page, fleet: InMemoryFleet, theirs: Any) -> None:
     fleet.push("stt-worker", {"options": {"token": "old", "x": 1}})
-    reveal(page)
     control(page, "options.x").fill("2")
     fleet.push("stt-worker", {"options": {"token": "new", "x": 1, **theirs}})
-    expect(control(page, "options.x")).to_have_count(0)
-    if theirs is MANY:  # The entries of a flat dict are merged without a question.
-        push_and_wait(page)
-    else:
-        keep_mine_and_push(page)
-    assert live.current.options == {"token": "new", "x": 2, **theirs}
+    expect(page.get_by_label("Changes to removed settings")).to_contain_text("options.x")
+    expect(page.get_by_role("form")).to_have_count(0)
 
 
 def test_an_entry_that_they_unset_stays_unset(page: Page, fleet: InMemoryFleet, live: Any) -> None:

@@ -1,15 +1,17 @@
 """Each entry of a flat dict behaves like a setting."""
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from playwright.sync_api import Locator, Page, Route, expect
-from pydantic import Field
+from playwright.sync_api import Page, Route, expect
+from pydantic import Field, SecretStr
 
 from tars_settings import Live, Settings
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
+from tars_settings.ui.views.page_state import check_text, describe_page
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
 from tests.ui.actions import SCREENS, assert_accessible, control, push, push_button, row, set_screen
@@ -24,6 +26,10 @@ class SttSettings(Settings, service="stt-worker"):
     trials: dict[str, bool] = Field(default_factory=lambda: {"beta": True})
     extras: dict[str, bool] | None = Field(default_factory=dict)
     headers: dict[str, str] = {"accept": "text", "agent": "stt"}
+    options: dict[str, Any] = {"retries": 1, "version": "1", "debug": False}
+    quotas: dict[str, int | None] = {"free": None}
+    logins: dict[str, SecretStr] = {}
+    proxy: str = ""
 
 
 @pytest.fixture(scope="module")
@@ -47,11 +53,17 @@ def address(fleet: InMemoryFleet, live: object) -> Iterator[str]:
 def _defaults(fleet: InMemoryFleet, live: object) -> None:
     for scope in fleet.snapshot().scopes():
         if fleet.values(scope):
-            fleet.push(scope, unset=["flags", "limits", "trials", "extras", "headers"])
+            fleet.push(scope, unset=list(SttSettings.model_fields))
 
 
-def entry(page: Page, key: str) -> Locator:
-    return page.locator(".entry").filter(has=control(page, key))
+def open_scope(page: Page, scope: str) -> None:
+    page.evaluate("scope => { location.hash = scope }", scope)
+    page.wait_for_function("scope => document.title.startsWith(`${scope} `)", arg=scope)
+
+
+def edit_as_json(page: Page, key: str, text: str) -> None:
+    page.get_by_label(f"As JSON, {key}").click()
+    control(page, key).fill(text)
 
 
 def push_and_wait(page: Page) -> None:
@@ -61,12 +73,12 @@ def push_and_wait(page: Page) -> None:
 
 def test_the_search_finds_an_entry_and_an_edit_keeps_the_hidden_ones(page: Page, live: Live[SttSettings]) -> None:
     page.get_by_role("searchbox").fill("Checkout")
-    expect(page.locator(".settings .name, .entry label")).to_have_text(["flags", "checkout"])
+    expect(page.locator(".settings .name")).to_have_text(["flags", "checkout"])
     control(page, "flags.checkout").check()
     push_and_wait(page)
     assert live.current.flags == FLAGS | {"checkout": True}
     page.get_by_role("searchbox").fill("flags")
-    expect(page.locator(".entry label")).to_have_text(list(FLAGS))
+    expect(page.locator(".entries label")).to_have_text(list(FLAGS))
 
 
 @pytest.mark.parametrize(("width", "scheme"), SCREENS)
@@ -76,20 +88,129 @@ def test_an_override_stands_beside_its_entry(
     set_screen(page, width, scheme)
     fleet.push("stt-worker@oslo", {"flags.v1%2E2": True, "flags.only_here": True})
     assert live.current.flags == FLAGS | {"v1.2": True, "only_here": True}
-    expect(entry(page, "flags.v1.2").locator(".chip")).to_have_text(["oslo keeps on (1 worker)"])
-    expect(row(page, "flags").locator(".head .chip")).to_have_text(["oslo keeps only_here=true (1 worker)"])
+    expect(row(page, "flags.v1%2E2").locator(".chip")).to_have_text(["oslo keeps on (1 worker)"])
+    expect(row(page, "flags.only_here").locator(".chip")).to_have_text(["oslo keeps on (1 worker)"])
+    expect(control(page, "flags.only_here").locator(":checked")).to_have_text("not set")
     assert_accessible(page)
-    page.get_by_label("As JSON, flags").click()
-    expect(row(page, "flags").locator(".head .chip")).to_have_count(2)
+
+
+def test_the_search_finds_a_flag_that_only_a_group_has(page: Page, fleet: InMemoryFleet) -> None:
+    fleet.push("stt-worker@oslo", {"flags.pilot": True})
+    page.get_by_role("searchbox").fill("pilot")
+    expect(page.locator(".settings .name")).to_have_text(["flags", "pilot"])
+
+
+def test_the_button_beside_a_switched_flag_undoes_the_switch(page: Page) -> None:
+    control(page, "flags.search").uncheck()
+    button = row(page, "flags.search").locator(".links button")
+    expect(button).to_have_text(["Discard"])
+    button.click()
+    expect(control(page, "flags.search")).to_be_checked()
+    expect(page.get_by_role("form")).to_have_count(0)
+
+
+def test_a_new_entry_that_is_discarded_loses_its_row(page: Page) -> None:
+    control(page, "New entry in flags").press_sequentially("chat\n")
+    page.get_by_label("Discard the change to flags.chat").click()
+    expect(control(page, "flags.chat")).to_have_count(0)
+
+
+def test_a_groups_own_flag_stays_changed_after_a_push_to_the_service(page: Page, fleet: InMemoryFleet) -> None:
+    fleet.push("stt-worker@oslo", {"flags.checkout": True})
+    fleet.push("stt-worker", {"flags.search": False})
+    open_scope(page, "stt-worker@oslo")
+    expect(row(page, "flags").locator(".chip")).to_have_text(["from stt-worker"])
+    expect(row(page, "flags.search").locator(".chip")).to_have_count(1)
+    control(page, "Show").select_option("changed")
+    expect(page.locator(".settings .name")).to_have_text(["flags", "checkout"])
+    expect(page.get_by_label("Reset all, flags")).to_be_visible()
+
+
+def test_only_a_temporary_flag_is_marked_and_warned_of(page: Page, fleet: InMemoryFleet) -> None:
+    fleet.push("stt-worker@oslo", {"flags.search": False}, for_s=600)
+    fleet.push("stt-worker@oslo", {"flags.checkout": True})
+    open_scope(page, "stt-worker@oslo")
+    expect(row(page, "flags.search").locator(".chip")).to_contain_text("expires")
+    expect(row(page, "flags").locator(".chip")).to_have_count(1)
+    control(page, "flags.checkout").uncheck()
+    expect(page.get_by_role("form")).to_contain_text("flags.checkout")
+    expect(page.get_by_role("form")).not_to_contain_text("may cancel")
+    control(page, "flags.search").check()
+    expect(page.get_by_role("form")).to_contain_text("may cancel")
+
+
+def test_a_group_can_remove_only_its_own_entry(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
+    fleet.push("stt-worker", {"flags.wide": True})
+    fleet.push("stt-worker@oslo", {"flags.own": True})
+    open_scope(page, "stt-worker@oslo")
+    buttons = control(page, "flags").locator(".links button")
+    expect(buttons).to_have_text(["Remove"])
+    buttons.click()
+    expect(control(page, "flags.own").locator(":checked")).to_have_text("not set")
+    push_and_wait(page)
+    assert live.current.flags == FLAGS | {"wide": True}
+
+
+def test_an_untyped_entry_keeps_its_kind_of_value(page: Page, live: Live[SttSettings]) -> None:
+    big = 2**53 + 1
+    control(page, "options.retries").fill(str(big))
+    control(page, "options.version").fill("2")
+    control(page, "options.debug").fill("true")
+    control(page, "New entry in options").press_sequentially("ratio\n0.5")
+    control(page, "New entry in options").press_sequentially("name\nann")
+    push_and_wait(page)
+    assert live.current.options == {"retries": big, "version": "2", "debug": True, "ratio": 0.5, "name": "ann"}
+    expect(page.get_by_role("form")).to_have_count(0)
+
+
+def test_a_null_entry_is_not_taken_for_an_absent_one(page: Page, fleet: InMemoryFleet) -> None:
+    expect(control(page, "quotas.free")).to_have_attribute("placeholder", "no value")
+    fleet.push("stt-worker", {"quotas.free": 1})
+    expect(page.get_by_label("Reset to no value, quotas.free")).to_be_visible()
+
+
+def test_a_url_with_a_password_looks_as_in_a_plain_setting(page: Page, fleet: InMemoryFleet) -> None:
+    url = "http://ann:open-sesame@proxy"
+    fleet.push("stt-worker", {"proxy": url, "headers.proxy": url})
+    for key in "proxy", "headers.proxy":
+        expect(control(page, key)).to_have_attribute("placeholder", "••••••••")
+        expect(control(page, key)).to_have_value("")
+        control(page, f"Show {key}").click()
+        expect(control(page, key)).to_have_value(url)
+
+
+def test_the_caption_about_unpublished_entries_needs_an_editor(page: Page, fleet: InMemoryFleet) -> None:
+    fleet.push("stt-worker", {"logins.ann": "open-sesame", "trials.new": True})
+    expect(row(page, "trials")).to_contain_text("may hold more entries")
+    expect(row(page, "logins")).not_to_contain_text("may hold more entries")
+
+
+def test_a_dict_says_why_it_is_edited_as_json(page: Page, fleet: InMemoryFleet) -> None:
+    fleet.push("stt-worker", {"flags": {f"f{number}": True for number in range(300)}})
+    expect(control(page, "flags").locator("[role=switch]")).to_have_count(300)
+    fleet.push("stt-worker", {"flags.one_more": True})
+    expect(page.get_by_text("Edited as JSON, because it has more than 300 entries")).to_be_visible()
+    expect(page.locator("textarea#setting-flags")).to_be_editable()
+
+
+def test_a_host_with_a_local_dict_accepts_a_new_entry(tars_fleet: InMemoryFleet, monkeypatch: Any) -> None:
+    monkeypatch.setenv("LIMITS", '{"trial": 7}')
+    tars_fleet.join(SttSettings, instance="attic")
+    tars_fleet.push("stt-worker", {"limits.pro": 50})
+    scope = "stt-worker@attic"
+    assert check_text(tars_fleet, scope, "limits.new", "5")["error"] == ""
+    assert check_text(tars_fleet, scope, "limits", '{"trial": 7, "pro": 50, "new": 5}')["error"] == ""
+    rows = describe_page(tars_fleet, scope).rows
+    assert (bool(rows["limits.trial"].source), rows["limits.pro"].source) == (True, "")
 
 
 @pytest.mark.parametrize(
     ("pushes", "label", "expected"),
     [
-        ({"stt-worker": {"limits.pro": 9}}, "Reset", 2),
+        ({"stt-worker": {"limits.pro": 9}}, "Reset to 2", 2),
         ({"stt-worker": {"limits": {"pro": 9, "free": 1}}}, "Remove", None),
         ({"stt-worker": {"limits": {"pro": 9}}}, "Remove", None),
-        ({"_all": {"limits.pro": 5}, "stt-worker": {"limits": {"pro": 9, "free": 1}}}, "Reset", 5),
+        ({"_all": {"limits.pro": 5}, "stt-worker": {"limits": {"pro": 9, "free": 1}}}, "Reset to 5", 5),
         ({"_all": {"limits": {"free": 5}}, "stt-worker": {"limits.pro": 9}}, "Remove", None),
     ],
     ids=["default", "replaced default", "last entry", "inherited", "default replaced above"],
@@ -100,43 +221,39 @@ def test_the_button_says_reset_if_the_worker_keeps_the_entry(
     for scope, values in pushes.items():
         fleet.push(scope, values)
     expect(control(page, "limits.pro")).to_have_value("9")
-    button = entry(page, "limits.pro").get_by_role("button")
+    button = row(page, "limits.pro").locator(".links button")
     pressed = button.inner_text()
     button.click()
-    shown = [int(field.input_value()) for field in control(page, "limits.pro").all()]
+    shown = control(page, "limits.pro").input_value()
     push_and_wait(page)
     assert live.current.limits.get("pro") == expected
-    assert (pressed, shown) == (label, [expected] if expected else [])
+    assert (pressed, shown) == (label, str(expected or ""))
 
 
-@pytest.mark.parametrize("step", [1, -1], ids=["reset first", "removal first"])
-def test_a_reset_restores_its_default_beside_a_removed_default(
-    page: Page, fleet: InMemoryFleet, live: Live[SttSettings], step: int
-) -> None:
-    fleet.push("stt-worker", {"limits.pro": 9})
-    expect(control(page, "limits.pro")).to_have_value("9")
-    for label in ["Reset limits.pro", "Remove limits.free"][::step]:
-        page.get_by_label(label).click()
-    expect(control(page, "limits.pro")).to_have_value("2")
-    push_and_wait(page)
-    assert live.current.limits == {"pro": 2, "team": 3}
-
-
-@pytest.mark.parametrize("step", [1, -1], ids=["reset first", "removal first"])
 @pytest.mark.parametrize("name", ["region", "token"], ids=["plain", "masked"])
-def test_a_reset_inherits_again_beside_a_removed_default(
-    page: Page, fleet: InMemoryFleet, live: Live[SttSettings], name: str, step: int
+def test_a_removed_default_leaves_an_inherited_entry_inherited(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings], name: str
 ) -> None:
     fleet.push("_all", {f"headers.{name}": "inherited value"})
-    fleet.push("stt-worker", {f"headers.{name}": "the service's value"})
-    expect(page.get_by_label(f"Reset headers.{name}")).to_be_visible()
-    for label in [f"Reset headers.{name}", "Remove headers.agent"][::step]:
-        page.get_by_label(label).click()
     expect(control(page, f"headers.{name}")).to_be_visible()
+    page.get_by_label("As JSON, headers").click()
+    entries = json.loads(control(page, "headers").input_value())
+    del entries["agent"]
+    control(page, "headers").fill(json.dumps(entries))
     push_and_wait(page)
     assert live.current.headers == {"accept": "text", name: "inherited value"}
     fleet.push("_all", {f"headers.{name}": "later value"})
     assert live.current.headers[name] == "later value"
+
+
+def test_the_reset_of_a_whole_dict_cannot_be_edited(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
+    fleet.push("stt-worker", {"limits": {"pro": 9}})
+    page.get_by_label("Reset all, limits").click()
+    expect(control(page, "limits")).not_to_be_editable()
+    assert json.loads(control(page, "limits").input_value()) == {"free": 1, "pro": 2, "team": 3}
+    push_and_wait(page)
+    assert live.current.limits == {"free": 1, "pro": 2, "team": 3}
+    assert fleet.values("stt-worker") == {}
 
 
 def test_an_edit_after_a_reset_of_all_entries_pins_no_default(
@@ -152,17 +269,17 @@ def test_an_edit_after_a_reset_of_all_entries_pins_no_default(
 
 
 def test_a_removal_conflicts_with_a_push_of_that_entry_to_all_services(page: Page, fleet: InMemoryFleet) -> None:
-    page.get_by_label("Remove limits.free").click()
+    edit_as_json(page, "limits", '{"pro": 2, "team": 3}')
     fleet.push("_all", {"limits.free": 7})
-    expect(row(page, "limits").get_by_role("alert")).to_contain_text(" changed free to 7 while you were editing.")
+    expect(row(page, "limits").get_by_role("alert")).to_contain_text(" while you were editing.")
 
 
 def test_two_resets_of_one_entry_do_not_conflict(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
     fleet.push("stt-worker", {"limits.pro": 9})
-    page.get_by_label("Reset limits.pro").click()
+    page.get_by_label("Reset to 2, limits.pro").click()
     control(page, "limits.team").fill("4")
     fleet.push("stt-worker", unset=["limits.pro"])
-    expect(page.get_by_label("Remove limits.pro")).to_be_visible()
+    expect(page.get_by_label("Discard the change to limits.pro")).to_have_count(0)
     push_and_wait(page)
     assert live.current.limits == {"free": 1, "pro": 2, "team": 4}
 
@@ -235,7 +352,7 @@ def test_a_conflict_names_its_entry_and_decides_only_that(
     control(page, "limits.pro").fill("7")
     control(page, "limits.team").fill("30")
     fleet.push("stt-worker", {"limits.pro": 8, "limits.free": 0})
-    expect(row(page, "limits").get_by_role("alert")).to_contain_text(" changed pro to 8 while you were editing.")
+    expect(row(page, "limits.pro").get_by_role("alert")).to_contain_text(" changed this to 8 while you were editing.")
     expect(control(page, "limits.free")).to_have_value("0")
     expect(page.get_by_role("form")).to_contain_text("limits.pro was changed by another operator")
     expect(push_button(page)).to_be_disabled()
