@@ -65,6 +65,7 @@ def test_a_read_only_user_sees_the_values_and_nothing_to_change_them(
     expect(page.get_by_text("Read-only")).to_be_in_viewport()
     expect(control(page, "beams")).to_have_value(str(live.current.beams))
     expect(control(page, "flags.search")).to_be_checked(checked=live.current.flags["search"])
+    expect(control(page, "beams")).to_have_css("border-top-color", "rgba(0, 0, 0, 0)")
     settings = page.locator(".settings .card")
     expect(settings.locator("button:enabled:not(.more)")).to_have_text(["As text", "As JSON"])
     expect(settings.locator(":is(input, select, textarea):enabled:not([readonly])")).to_have_count(0)

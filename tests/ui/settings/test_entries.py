@@ -12,7 +12,6 @@ from tars_settings import Live, Settings
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.views.page_state import check_text, describe_page
-from tests.support.waiting import wait_until
 from tests.support.web import serve_app
 from tests.ui.actions import SCREENS, assert_accessible, control, push, push_button, row, set_screen
 
@@ -329,20 +328,21 @@ def test_a_draft_takes_up_what_was_pushed_meanwhile(
     assert live.current.limits == {"free": 0, "pro": 7, "team": 3}
 
 
-def test_a_push_that_loses_a_race_says_so_and_can_be_repeated(
-    page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
+@pytest.mark.parametrize(
+    ("theirs", "result", "pro"), [("free", "1 of 1 worker applied it", 7), ("pro", "Nothing was pushed", 0)]
+)
+def test_a_push_loses_a_race_only_for_the_same_entry(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings], theirs: str, result: str, pro: int
 ) -> None:
     def push_before(route: Route) -> None:
-        fleet.push("stt-worker", {"limits.free": 0})
+        fleet.push("stt-worker", {f"limits.{theirs}": 0})
         route.continue_()
 
     page.route("**/api/push", push_before, times=1)
     control(page, "limits.pro").fill("7")
     push(page)
-    expect(control(page, "limits.free")).to_have_value("0")
-    expect(page.get_by_label("Last push")).to_contain_text("Nothing was pushed")
-    push(page)
-    wait_until(lambda: live.current.limits == {"free": 0, "pro": 7, "team": 3})
+    expect(page.get_by_label("Last push")).to_contain_text(result)
+    assert live.current.limits == {"free": 1, "team": 3, theirs: 0, "pro": pro}
 
 
 @pytest.mark.parametrize(("choice", "pro"), [("Keep mine", 7), ("Use theirs", 8)])
