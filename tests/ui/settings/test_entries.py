@@ -192,6 +192,11 @@ def test_a_dict_says_why_it_is_edited_as_json(page: Page, fleet: InMemoryFleet) 
     expect(page.locator("textarea#setting-flags")).to_be_editable()
 
 
+def test_a_dict_that_was_pushed_empty_has_no_entries(fleet: InMemoryFleet) -> None:
+    fleet.push("stt-worker", {"limits": {}})
+    assert not any(it.parent == "limits" for it in describe_page(fleet, "stt-worker").rows.values())
+
+
 def test_a_host_with_a_local_dict_accepts_a_new_entry(tars_fleet: InMemoryFleet, monkeypatch: Any) -> None:
     monkeypatch.setenv("LIMITS", '{"trial": 7}')
     tars_fleet.join(SttSettings, instance="attic")
