@@ -7,6 +7,7 @@ A failure prints the steps that led to it.
 import json
 import os
 import re
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import count, cycle
@@ -47,9 +48,9 @@ NAMES = {
 }
 """The dicts, and the names that their entries can have."""
 EFFECTS = {"switch", "type", "add", "discard", "reset", "reset all", "as JSON", "delete", "search", "temporary"}
-EFFECTS |= {"other operator", "conflict", *SCOPES, *NAMES}
+EFFECTS |= {"other operator", "conflict", "push above a reset", *SCOPES, *NAMES}
 """What must have taken effect at least once. A scope or dict has if a push to it has changed a worker."""
-MIN_PUSHES, MAX_PUSHES = 15, 60
+MIN_PUSHES, MAX_PUSHES = 12, 60
 STEPS_PER_PUSH = 6
 
 ABSENT, INHERITED, HIDDEN = "<absent>", "<inherited>", "<hidden>"
@@ -299,7 +300,7 @@ class Operator:
     def press_one(self, verbs: str, targets: list[str] | None = None) -> str:
         """Press a random button, and return the setting or entry that it acts on. Empty if there is no button."""
         buttons = self.form.buttons(verbs)
-        targets = [it for it in targets or buttons if it in buttons]
+        targets = [it for it in buttons if targets is None or it in targets]
         if not targets:
             return ""
         target = self.random.choice(targets)
@@ -322,9 +323,14 @@ class Operator:
         if target := self.press_one("Reset|Remove", list(keys)):
             assert keys[target] in self.pushed(self.scope)
             self.edits[keys[target]] = Edit("reset", INHERITED)
+            if self.scope != SERVICE and self.random.random() < 0.5:
+                self.push_as_other_operator(SCOPES[SCOPES.index(self.scope) - 1], keys[target])
+                self.effects.add("push above a reset")
 
     def reset_all(self) -> None:
-        if setting := self.press_one("Reset", list(NAMES)):
+        """Reset a dict of which this scope sets several entries."""
+        sizes = Counter(key.setting for key in self.pushed(self.scope))
+        if setting := self.press_one("Reset", [setting for setting in NAMES if sizes[setting] > 1]):
             self.forget(setting)
             if setting in self.form.inputs():
                 self.reset_dicts.add(setting)
@@ -352,11 +358,15 @@ class Operator:
             self.edits[key] = Edit("delete", ABSENT)
 
     def let_other_operator_push(self) -> None:
-        """Push an entry to this scope or above it, often one that is being edited, and resolve any conflict."""
+        """Push an entry to this scope or above it, often one that is being edited."""
         edited = [key for key in self.edits if key.setting in ("limits", "urls")]
         others = [key for key in self.editable_keys() if key not in self.edits]
         key = self.random.choice(edited if edited and self.random.random() < 0.6 else others)
         scope = self.random.choice([self.scope, *SCOPES[: SCOPES.index(self.scope) + 1]])
+        self.push_as_other_operator(scope, key)
+
+    def push_as_other_operator(self, scope: str, key: Key) -> None:
+        """Push a new value from outside the page, and resolve any conflict on the page."""
         value, before = self.new_value(key), self.running(self.scope)
         print(f"  ben pushes to {scope}: {key} = {value}")
         self.fleet.push(scope, {f"{key.setting}.{quote_name(key.name)}": value}, by="ben")
