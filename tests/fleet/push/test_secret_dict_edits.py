@@ -129,3 +129,15 @@ def test_the_check_of_an_edit_does_not_confirm_a_guess(tars_fleet: InMemoryFleet
         request = {"scope": "app@berlin", "key": "api_keys", "text": json.dumps({"pay": guess})}
         answers.append(client.post("/api/check", json=request).raise_for_status().text.replace(guess, ""))
     assert answers[0] == answers[1]
+
+
+def test_a_user_who_cannot_reveal_secrets_types_only_the_entries_to_override(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings]
+) -> None:
+    tars_fleet.push("app", {"api_keys.mail": "mail-old", "api_keys.pay": "pay-old"})
+    client = TestClient(create_app(tars_fleet, lambda _: "ann", reveal_secrets=False))
+    text = json.dumps({"pay": "pay-own"})
+    assert not client.post("/api/check", json={"scope": "app@berlin", "key": "api_keys", "text": text}).json()["error"]
+    assert client.post("/api/push", json={"scope": "app@berlin", "texts": {"api_keys": text}}).is_success
+    tars_fleet.push("app", {"api_keys.mail": "mail-new"})
+    assert reveal(live.current.api_keys) == {"mail": "mail-new", "pay": "pay-own"}
