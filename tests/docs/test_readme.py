@@ -42,3 +42,7 @@ def test_the_push_prints_what_the_readme_shows(broker: Mosquitto, tmp_path: Path
         values = [process.communicate("\n")[0].strip() for process in processes]
     assert shown.splitlines() == expected
     assert values == ["0.4", "0.6", "0.6", "0.6", "0.6"]
+
+
+def test_the_front_page_of_the_manual_shows_the_same_worker() -> None:
+    assert next(read_blocks(DOCS / "index.rst")) == next(read_blocks(DOCS.parent / "README.rst"))
