@@ -231,6 +231,14 @@ def test_a_call_that_lacks_such_a_value_names_the_remedy() -> None:
     assert "fetch(Required) asks the broker" in error.value.__notes__[0]
 
 
+@pytest.mark.usefixtures("after_removal")
+def test_a_call_that_falls_back_on_a_default_warns_until_a_fetch(caplog: pytest.LogCaptureFixture) -> None:
+    assert [WithDefault().endpoint, WithDefault().endpoint] == [0, 0]
+    fetch(WithDefault)
+    assert WithDefault().endpoint == 7
+    assert caplog.text.count("without the cached values of a removed operator") == 1
+
+
 def test_the_fallback_keeps_a_value_that_another_operator_has_taken_over(fleet: InMemoryFleet) -> None:
     with colleague(fleet, "ben") as ben:
         ben.push("api", {"endpoint": 7}, force=True, timeout_s=0)
