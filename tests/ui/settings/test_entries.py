@@ -125,6 +125,20 @@ def test_a_groups_own_flag_stays_changed_after_a_push_to_the_service(page: Page,
     expect(page.get_by_label("Reset all, flags")).to_be_visible()
 
 
+def test_a_groups_own_secret_can_be_reset_after_another_is_rotated(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
+) -> None:
+    fleet.push("stt-worker@oslo", {"logins": {"pay": "own"}})
+    fleet.push("stt-worker", {"logins.mail": "rotated"})
+    open_scope(page, "stt-worker@oslo")
+    control(page, "Show").select_option("changed")
+    expect(page.locator(".settings .name")).to_have_text(["logins"])
+    expect(row(page, "logins").locator(".chip")).to_have_count(0)
+    row(page, "logins").get_by_role("button", name="Reset").click()
+    push_and_wait(page)
+    assert list(live.current.logins) == ["mail"]
+
+
 def test_only_a_temporary_flag_is_marked_and_warned_of(page: Page, fleet: InMemoryFleet) -> None:
     fleet.push("stt-worker@oslo", {"flags.search": False}, for_s=600)
     fleet.push("stt-worker@oslo", {"flags.checkout": True})
