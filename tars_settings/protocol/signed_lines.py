@@ -47,9 +47,10 @@ class SignedLine(Struct, frozen=True):
     def signed_by(
         self, public_keys: Collection[str], purpose: str, fleet_id: str, others: Iterable[str] = ()
     ) -> "SignedLine | None":
-        """Verify that all *public_keys* signed the line, and return it, or None if one did not (M3).
+        """Return the line with only verified signatures, or None unless all *public_keys* have signed it (M3).
 
-        Valid signatures by *others* are kept. All remaining signatures are stripped, because anyone could add them.
+        *others* are public keys whose signatures are optional, and are kept if they are valid. Any further signature
+        is stripped, because anyone could have added it.
         """
         signatures = {}
         for public_key in public_keys:

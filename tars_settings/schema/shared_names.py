@@ -61,7 +61,10 @@ class SharedNames:
         return later
 
     def is_replaced(self, key: str, values: Sequence[Assignment]) -> bool:
-        """Return whether a later push to the shared name has replaced the whole value under an own name."""
+        """Return whether a class's own *key*, such as `REDIS_PORT`, has lost its whole value to a shared name.
+
+        That is so if *values* have a push to `port` that is later than every push to `REDIS_PORT`.
+        """
         shared_key = self.shared_key(key)
         if not shared_key:
             return False

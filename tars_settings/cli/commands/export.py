@@ -15,7 +15,7 @@ MAX_NAMES = 10
 
 
 @command("export", example="tars-settings export fleet.jsonl")
-@backup_file_argument
+@backup_file_argument(help="The file to write, or - for stdout.")
 def export(file: str) -> Result:
     """Write a backup to a file or to stdout."""
     with tars_settings.Fleet() as fleet:

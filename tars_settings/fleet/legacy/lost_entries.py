@@ -63,7 +63,11 @@ def _find_lost_keys(blind: Assignment, push: Delta, permanent: list[Assignment])
 
 
 def _reverted(blind: Assignment, earlier: Iterable[Assignment]) -> Iterator[str]:
-    """Yield the entries to which a dict gives the value that they had for a reader that ignores entries."""
+    """Yield the pushed entries that *blind*, a whole dict from an operator who cannot see entries, has undone.
+
+    Suppose that `limits` was `{"a": 1}`, and then `limits.a=2` was pushed. The old operator still sees 1, so a dict
+    that has `"a": 1`, or lacks `a`, undoes that entry. A dict with `"a": 3` changes it on purpose.
+    """
     overlapping = [assignment for assignment in earlier if overlap(blind.key, assignment.key)]
     seen_by_writer = merge(assignment for assignment in overlapping if not is_entry(assignment.key))
     written = merge([blind])

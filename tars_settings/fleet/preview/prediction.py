@@ -97,7 +97,7 @@ class Prediction:
         return list(dict.fromkeys(causes))
 
     def _names_with(self, kinds: Sequence[Kind], causes: Iterable[Cause]) -> list[str]:
-        """Return the workers' own names for the keys that have a cause of one of these kinds."""
+        """Return the key of each cause of these *kinds*, as the workers' classes name it: a push may use an alias."""
         return [self._before.own_name(cause.key) for cause in causes if cause.kind in kinds]
 
     def _find_rejections(self, key: str, explained: KeySet) -> Iterator[Cause]:

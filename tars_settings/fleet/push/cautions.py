@@ -23,9 +23,12 @@ class Caution(Struct, frozen=True):
 def find_cautions(
     snapshot: FleetSnapshot, scope: str, changes: Changes, secret_keys: Collection[str] = ()
 ) -> tuple[Caution, ...]:
-    """Return the warnings for changes with JSON values. Names of fields are hidden in *secret_keys*.
+    """Return the warnings about a push: an erased or unmasked secret, or a misspelt field.
 
-    An unset and a rollback remove a secret on purpose, and a temporary value gives it back, so none of them erases.
+    *changes* must hold JSON values. Warnings do not quote the field names inside the values of *secret_keys*.
+
+    An unset or a rollback removes a secret on purpose, and the secret returns when a temporary value expires, so none
+    of these counts as erasing.
     """
     cautions = []
     if not changes.for_s and not marked_rollback(changes.reason):

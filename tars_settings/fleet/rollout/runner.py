@@ -38,7 +38,7 @@ class RolloutResult(Struct, frozen=True):
     error: PushError | None = None
     """Any other cause of an abort, such as failed pre-flight validation or a change by another operator."""
     warnings: tuple[str, ...] = ()
-    """Those of `Fleet.check_rollout`, followed by any that have come up since, such as a newly excused problem."""
+    """The warnings of `Fleet.check_rollout`, then later ones, such as for a problem that did not abort the rollout."""
     work: tuple[StageWork, ...] = ()
     """What each canary stage has tested. A stage appears once its workers have responded after the bake time."""
 

@@ -100,10 +100,10 @@ def plan_exit(ending: Ending, pushes: Pushes, *, is_first: bool) -> ExitPlan:
 
 
 def plan_startup_wait_s(previous: Record | None, *, has_values: bool) -> float:
-    """Return how long a start waits for the broker at most, given the record of the name's *previous* holder.
+    """Return how long a start waits for the broker at most, given how the *previous* process with this name ended.
 
-    A pushed value may have ended that process, and the broker may hold the fix. And only a process that has connected
-    can report a crash that comes at once.
+    There are two reasons to wait after an unclean exit. If a pushed value has caused it, the broker may hold the fix.
+    And if this process crashes right after its start, it can report the crash only if it has connected first.
     """
     if previous in (None, Record.CLOSED):
         return 0.0

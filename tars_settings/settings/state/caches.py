@@ -66,9 +66,10 @@ class _LazyAttribute:
 
 
 def is_lazy_state_stale(model: BaseModel, path: AttributePath, name: str, initial: Any, changed: PathSet) -> bool:
-    """Return whether a getter may have filled an attribute from a changed path, and can do so again.
+    """Return whether to reset the attribute *name*, such as a `_client` that a getter creates on first use.
 
-    *path* leads to the model, and *initial* is the attribute's value in a new one.
+    That is so if the getter reads a *changed* setting, and would fill the attribute again after a reset. *path* leads
+    to the model, and *initial* is the attribute's value in a new instance of the model.
     """
     found = _lazy_attributes(type(model))
     lazy = found.get(name)

@@ -134,9 +134,10 @@ class AssignmentHistory:
                 yield other_id
 
     def removed_by(self, position: int, ignored: Container[AssignmentId] = ()) -> list[AssignmentId]:
-        """Return the earlier assignments that an event unsets, rolls back or expires. *ignored* ones remove nothing.
+        """Return the earlier assignments that the event at *position* unsets, rolls back or expires.
 
-        An ordinary new value replaces the previous one but does not remove it: that one remains the fallback.
+        The event's assignments that are in *ignored* have no effect. An ordinary new value removes nothing either,
+        because the worker falls back to the previous value if it rejects the new one.
         """
         event = self.events[position]
         if event.is_expiry:

@@ -41,7 +41,7 @@ def file(tmp_path: Path) -> Path:
         ({"a.yaml": "stt-worker@berlin: {vad_threshold: 7}"}, "The error is under stt-worker@berlin in ", 1),
         ({"a.yaml": "a: {b: 1}\na: {c: 1}"}, "a.yaml has a twice", 3),
         ({"a.json": '{"stt-worker": {"silence_s": 1, "silence_s": 2}}'}, "a.json has silence_s twice", 3),
-        ({"a.yaml": "silence_s: 1"}, "'silence_s' is not a service with values", 3),
+        ({"a.yaml": "silence_s: 1"}, "'silence_s' is not a service's section", 3),
         ({"a.yaml": "a: ["}, "is not valid YAML", 3),
         ({"a.txt": FLEET}, "contains no YAML, TOML or JSON files", 3),
     ],
