@@ -142,5 +142,5 @@ def test_ctrl_d_erases_no_secret_that_is_read_from_the_terminal(office: Office) 
     terminal, end = pty.openpty()
     with open(terminal, "wb", buffering=0) as keyboard, open(end, "wb") as device:
         keyboard.write(CTRL_D.encode())  # The command shows no prompt to wait for.
-        assert office.ann.start("push", "stt-worker", "api_key@-", stdin=device, stderr=device).wait(60) == 2
+        assert office.ann.start("push", "stt-worker", "api_key@-", stdin=device).wait(60) == 2
     assert office.kitchen.current.api_key.get_secret_value() == "made-up"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import Page, Route, expect
-from pydantic import Field, SecretStr
+from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Live, Settings
 from tars_settings.testing import InMemoryFleet
@@ -378,3 +378,18 @@ def test_a_conflict_names_its_entry_and_decides_only_that(
     page.get_by_role("button", name=choice).click()
     push_and_wait(page)
     assert live.current.limits == {"free": 0, "pro": pro, "team": 30}
+
+
+def test_a_field_that_a_groups_model_omits_is_not_set_there() -> None:
+    class Db(BaseModel):
+        host: str = ""
+        port: int = 0
+
+    class AppSettings(Settings, service="app"):
+        db: Db = Db()
+
+    with InMemoryFleet() as fleet:
+        fleet.join(AppSettings, groups=["oslo"])
+        fleet.push("app", {"db.port": 5})
+        fleet.push("app@oslo", {"db": {"host": "b"}})
+        assert not describe_page(fleet, "app@oslo").rows["db.port"].is_partly_set
