@@ -38,7 +38,7 @@ class RolloutResult(Struct, frozen=True):
     error: PushError | None = None
     """Any other cause of an abort, such as failed pre-flight validation or a change by another operator."""
     warnings: tuple[str, ...] = ()
-    """The warnings of `Fleet.check_rollout`, then later ones, such as for a problem that did not abort the rollout."""
+    """Warnings from `Fleet.check_rollout` and from the rollout, such as a problem that did not abort it."""
     work: tuple[StageWork, ...] = ()
     """What each canary stage has tested. A stage appears once its workers have responded after the bake time."""
 
