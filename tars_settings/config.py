@@ -66,7 +66,7 @@ class FleetConfig:
     may_follow: bool = True
     """Whether workers receive live updates. If false, they keep their cached values."""
     deployment: str = ""
-    """The set of disposable hosts that this one belongs to, if any. Its scope replaces that of `instance`."""
+    """The name that a set of disposable hosts shares, if any. It replaces `instance` in this host's scope."""
 
     @staticmethod
     @without_locals
