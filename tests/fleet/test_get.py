@@ -119,6 +119,13 @@ def test_get_follows_temporary_values_and_unsets(tars_fleet: InMemoryFleet) -> N
     assert tars_fleet.get("app@pi", "levels") == live.current.levels == {"db": "INFO"}
 
 
+def test_a_whole_dict_whose_entries_were_unset_is_empty(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(AppSettings)
+    tars_fleet.push("app", {"levels": {"web": "INFO"}})
+    tars_fleet.push("app", unset=["levels.web"])
+    assert tars_fleet.get("app", "levels") == live.current.levels == {}
+
+
 def test_get_reads_other_spellings_and_pushed_secrets(tars_fleet: InMemoryFleet) -> None:
     tars_fleet.join(AppSettings)
     tars_fleet.push("app", {"rate": 2, "token": "sesame", "levels.gpt-4%2E1": "DEBUG", "cameras.10%2E0": {"fps": 1}})

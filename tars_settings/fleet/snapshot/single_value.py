@@ -61,7 +61,9 @@ class KnownValue:
         default = self._find_default()
         if default.kind == "absent":
             return UNSET
-        if self._setting.assignment is None:
+        is_pushed_whole = self._setting.info.key in whole_keys_of(self._assignments)
+        # A whole dict whose entries were all unset has no assignment, but still replaces the default.
+        if self._setting.assignment is None and not is_pushed_whole:
             return self._find_in_default(default, key)
 
         value = look_up_in(self._setting, key)

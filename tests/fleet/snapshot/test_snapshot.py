@@ -63,6 +63,8 @@ def test_no_question_sends_waits_or_writes(
         "push": view.history("app")[0] if question is FleetSnapshot.find_users else Delta(1, 0),
         "count_ended": True,
         "with_replaced": False,
+        "key": "volume",
+        "default": None,
         "keys": ["volume"],
         "names": ["VOLUME"],
         "texts": {"volume": "8"},
