@@ -249,7 +249,15 @@ def test_the_fallback_keeps_a_value_that_another_operator_has_taken_over(fleet: 
         assert fetch(Required).endpoint == 7
 
 
-def test_a_start_that_has_waited_for_a_value_saves_it_as_last_known_good(fleet: InMemoryFleet) -> None:
+@pytest.mark.parametrize("has_seen_catch_up", [True, False])
+def test_first_settings_that_come_after_the_catch_up_are_saved(
+    fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch, has_seen_catch_up: bool
+) -> None:
+    def let_the_worker_catch_up(_client: object) -> bool:
+        fleet.settle()
+        return has_seen_catch_up  # False if it finishes just after the start has looked.
+
+    monkeypatch.setattr("tars_settings.live.required_values._has_caught_up", let_the_worker_catch_up)
     fleet.push("api", {"endpoint": 7})
     start_with_class(Required, fleet)
     (fleet.config.fleet_dir / "replica.db").unlink()
