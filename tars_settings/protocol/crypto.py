@@ -135,7 +135,7 @@ def _signed_bytes(purpose: str, fleet_id: str, signer_id: str, body: bytes) -> b
 
 
 class FleetKey(Struct, frozen=True):
-    """The first root's public key and the symmetric keys that decrypt messages (M2). Every worker needs one.
+    """The value of `TARS_SETTINGS_FLEET_KEY`: the original root public key, and the keys that decrypt messages (M2).
 
     The string format is `_all:<data>`, or `<service>:<data>` for a key restricted to one service. During a rotation,
     the environment variable holds two comma-separated keys, and the first is used for encryption.
