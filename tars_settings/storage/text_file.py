@@ -25,9 +25,10 @@ def read_text_file(
     If the file exceeds *max_bytes*, the error message ends with *remedy*. *is_exempt* receives the start of such a
     file, and can lift the limit.
     """
+    is_stdin = str(name) == "-"
     try:
         # Shells do not expand the ~ in KEY@~/FILE.
-        with nullcontext(sys.stdin.buffer) if str(name) == "-" else open(os.path.expanduser(name), "rb") as file:
+        with nullcontext(sys.stdin.buffer) if is_stdin else open(os.path.expanduser(name), "rb") as file:
             content = file.read(max_bytes + 1 if max_bytes else -1)
             if 0 < max_bytes < len(content):
                 if not is_exempt(decode_text(content[:HEAD_BYTES], encoding, "replace")):
@@ -35,7 +36,8 @@ def read_text_file(
                 content += file.read()
         return decode_text(content, encoding, errors)
     except (OSError, ValueError) as error:
-        raise StorageError(f"{name} cannot be read: {getattr(error, 'strerror', error)}") from None
+        source = "standard input" if is_stdin else name
+        raise StorageError(f"{source} cannot be read: {getattr(error, 'strerror', error)}") from None
 
 
 def decode_text(content: bytes, encoding: str = "utf-8", errors: str = "strict") -> str:

@@ -108,6 +108,12 @@ def test_a_refusal_says_what_to_write(change: Change, changes: list[str], exit_c
     assert changed == {}
 
 
+def test_an_oversized_value_on_standard_input_is_refused_with_a_remedy(change: Change) -> None:
+    changed, output = change(AppSettings, "push", "title@-", stdin="x" * 1_000_001, exit_code=3)
+    assert "standard input cannot be read: it has more than 1000000 bytes. Keep such" in " ".join(output.split())
+    assert changed == {}
+
+
 @pytest.mark.parametrize("text", ["12345", "true", "[1]", "1.10", "null"])
 def test_a_text_stays_a_text_if_it_is_pushed_before_the_first_worker(
     tars_fleet: InMemoryFleet, tmp_path: Path, text: str
