@@ -129,6 +129,7 @@ def test_a_groups_own_secret_can_be_reset_after_another_is_rotated(
     page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
 ) -> None:
     fleet.push("stt-worker@oslo", {"logins": {"pay": "own"}})
+    fleet.advance(1)  # Within one second, the group's push can count as the latest.
     fleet.push("stt-worker", {"logins.mail": "rotated"})
     open_scope(page, "stt-worker@oslo")
     control(page, "Show").select_option("changed")
