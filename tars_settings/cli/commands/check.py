@@ -28,8 +28,8 @@ _EXIT_CODES: dict[Kind, int] = {"problem": 1, "unverified": EXIT_UNVERIFIED, "lo
 
 @command(
     "check",
-    details="Exit with 1 if a worker would reject a value or fail to start, or else with 5 if a change cannot be "
-    "verified, or else with 4 if the release would ignore a value that is in use.",
+    details="Exit with the first code that applies: 1 if a worker would reject a value or fail to start, 5 if a change "
+    "cannot be verified, 4 if the release would ignore a value that is in use.",
     example="tars-settings check app.config:SttSettings",
 )
 @argument(
