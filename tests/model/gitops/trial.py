@@ -96,7 +96,7 @@ class Trial:
         elif self._predict(self.pushed_scopes) is None and self._predict(self.pushed_scopes[-1:]) is not None:
             self.limits.add(Limit.INVALID_ONLY_TOGETHER)
         elif self._predict() is None and not can_stay(self._site.application, {ALL: self._old.get(ALL, {})}):
-            self.limits.add(Limit.UNCOVERED_VALUE)
+            self.limits.add(Limit.INVALID_INHERITED_VALUE)
         else:
             self.violations.add("published, then rejected")
 
