@@ -11,6 +11,7 @@ from tars_settings.config import read_dotenv_files, resolve_config
 from tars_settings.fleet.credentials import save_operator_config
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import colleague, new_signer, other_host, owned_fleet, report
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -32,9 +33,12 @@ def start_rotation(owner: Fleet) -> FleetKey:
         return command.keys.rotate_read()
 
 
-def rotate(owner: InMemoryFleet) -> FleetKey:
+def rotate(owner: InMemoryFleet, *others: Fleet) -> FleetKey:
+    """Rotate the fleet key with commands, and wait until *owner* and *others* know that their key is retired."""
     with Fleet(replace(owner.config, fleet_key=start_rotation(owner))) as command:
         final = command.keys.finish_read_rotation()
+    # `settle` is not enough: a catch-up that meets messages with the new key ends only after a period of silence.
+    wait_until(lambda: all(fleet.keys.is_old_key_signed(final) for fleet in (owner, *others)))
     owner.settle()
     return final
 
@@ -108,7 +112,7 @@ def test_an_assigned_configuration_replaces_the_first(owner: InMemoryFleet) -> N
 
 def test_a_key_that_another_host_has_retired_is_neither_handed_out_nor_saved(owner: InMemoryFleet) -> None:
     with other_host(owner, "bob", writer_key=None) as bob:
-        rotate(owner)
+        rotate(owner, bob)
         for action in (lambda: handed_out(bob), bob.keys.create, bob.keys.rotate_read):
             with pytest.raises(ConfigurationError, match="was rotated"):
                 action()

@@ -22,6 +22,7 @@ from tars_settings.protocol.crypto import Cipher
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, new_signer, other_host, owned_fleet
 from tests.support.command_line import TOPICS, Person
+from tests.support.waiting import wait_until
 
 HISTORIES = 5
 STEPS = 16
@@ -145,6 +146,8 @@ class History:
             self.owner.type("keys", "rotate", "read", "--finish")
             self.read_keys = self.read_keys[::-1]
             self.is_rotating = False
+            if not self.is_retired:  # The open fleet learns of it in a catch-up, which can outlast `settle`.
+                wait_until(lambda: self.office.keys.is_old_key_signed(saved_key()))
             self.is_retired = self.read_keys[0] not in self.office.config.require_fleet_key().read_keys
             return
         self.owner.type("status", "--forget")  # A stopped worker without the previous key would prevent a rotation.
