@@ -94,9 +94,10 @@ def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[
         (ROLLOUT_FOLDERS[7], "8ed050ae", (17279504, 17279507)),
         (ROLLOUT_FOLDERS[8], "c771fa37", (17279412, 17279414)),
         (ROLLOUT_FOLDERS[9], "8c62c509", (17279445, 17279448)),
+        (ROLLOUT_FOLDERS[10], "59f3677f", (17279411, 17279413)),
     ],
     indirect=["fleet"],
-    ids=["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0"],
+    ids=["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0", "0.15.0"],
 )
 def test_a_stored_rollout_keeps_its_stages_and_its_outcome(
     fleet: ReleasedFleet, rollout_id: str, epochs: tuple[int, int], source: str

@@ -19,6 +19,7 @@ COMMITS = {
     "0.12.0": "46f118d",
     "0.13.0": "1d24d97",
     "0.14.0": "70c6b77",
+    "0.15.0": "0b58413",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
