@@ -162,7 +162,7 @@ def children(value: Any) -> Mapping[str, Any]:
         return {}
     if isinstance(value, BaseModel):
         # `object.__setattr__` puts a private attribute into `__dict__`, where Python looks first.
-        result = {**(value.model_extra or {}), **(value.__pydantic_private__ or {}), **vars(value)}
+        result = {**(value.__pydantic_extra__ or {}), **(value.__pydantic_private__ or {}), **vars(value)}
     else:
         result = {field.name: getattr(value, field.name, MISSING) for field in dataclasses.fields(value)}
         result |= getattr(value, "__dict__", {})
