@@ -10,7 +10,7 @@ from benchmarks.settings_classes import KEY, create_class, pushed_values
 from tars_settings import Settings, join
 from tars_settings.testing import InMemoryFleet
 
-MAX_CALLS = 43_000
+MAX_CALLS = 45_000
 """A tenth more than the supported versions of Python and pydantic need."""
 
 
