@@ -17,6 +17,7 @@ from benchmarks.settings_classes import KEY, create_class
 from benchmarks.systems import Etcd, TarsSettings
 from benchmarks.workload import COMMAND, SERVICE, Workers, run
 from tars_settings import Live
+from tests.support.recorded_reads import is_hooked
 
 # Each worker prints the setting as soon as it can, and runs until its input is closed.
 _PROLOGUE = f"""
@@ -60,7 +61,9 @@ print(application.settings.{KEY}, flush=True)
 sys.stdin.read()
 """
 SETTLE_S = 0.3
-READS = 200_000
+RECORDED_READS = 2_000
+"""All rounds together have too few reads to end the recording."""
+HOT_READS = 200_000
 WORKERS = 3_000
 
 
@@ -93,12 +96,17 @@ def measure(directory: Path, options: Options) -> list[Row]:
         with Live(ours.model, config=ours.fleet.operator("reader").config) as live:
             live.wait_until_ready()
             objects = {"ours": live, "plain": _Holder(create_class(BaseSettings, is_small=is_small)())}
-            reads = take_turns({name: partial(_read, it) for name, it in objects.items()}, 1 if is_quick else 15)
+            recorded_reads = _compare_reads(objects, RECORDED_READS, 1 if is_quick else 15)
+            assert is_hooked(ours.model)
+            hot_reads = _compare_reads(objects, HOT_READS, 1 if is_quick else 15)
+            assert not is_hooked(ours.model)
 
         Crowd(ours, template, SERVICE).join(WORKERS)
         crowded_get = take_turns(commands, 1 if is_quick else 7)
 
     get_times = [[*get[name], *crowded_get[name]] for name in commands]
+    reads = {name: [*recorded_reads[name], *hot_reads[name]] for name in objects}
+    read_metric = "Reading ``live.current.x`` while reads are recorded / in a hot loop"
     baseline = "pydantic-settings and paho"
     return [
         Row(
@@ -106,7 +114,7 @@ def measure(directory: Path, options: Options) -> list[Row]:
         ),
         Row("Worker startup with ``join``", "ms", *(figures[:1] for figures in starts), baseline),
         Row("Worker memory", "MB", *(figures[1:] for figures in starts), baseline, decimals=1),
-        Row("Reading ``live.current.x``", "ns", reads["ours"], (), reads["plain"], "a pydantic attribute"),
+        Row(read_metric, "ns", reads["ours"], (), reads["plain"], "a pydantic attribute"),
     ]
 
 
@@ -119,8 +127,12 @@ class _Holder:
         self.current = settings
 
 
-def _read(holder: object) -> Figures:
-    return [timeit(f"holder.current.{KEY}", globals={"holder": holder}, number=READS) / READS * 1e9]
+def _compare_reads(holders: Mapping[str, object], count: int, rounds: int) -> dict[str, Figures]:
+    return take_turns({name: partial(_read, holder, count) for name, holder in holders.items()}, rounds)
+
+
+def _read(holder: object, count: int) -> Figures:
+    return [timeit(f"holder.current.{KEY}", globals={"holder": holder}, number=count) / count * 1e9]
 
 
 def _run(command: list[str], environment: Mapping[str, str]) -> Figures:

@@ -115,6 +115,7 @@ def _create_large_fields() -> dict[str, Any]:
     for section, nested_fields in by_section.items():
         validators: dict[str, Any] = {"check_limits": model_validator(mode="after")(_check_limits)}
         model = create_model(section.title(), __validators__=validators, **nested_fields)
+        globals()[model.__name__] = model  # A worker records the reads of a class only if a module defines it.
         fields[section] = model, Field(default_factory=model)
     return fields
 
