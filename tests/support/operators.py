@@ -4,6 +4,7 @@ import threading
 
 from tars_settings import Fleet
 from tars_settings.fleet.observer import Departure, Observer
+from tars_settings.fleet.push.preflight import PreflightResult
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.protocol.events import CatchUpRequested, TimerElapsed
 from tars_settings.protocol.journal import Delta
@@ -25,7 +26,7 @@ def get_observer(fleet: Fleet) -> Observer:
 def skip_validation(monkeypatch) -> None:
     """Let pushes pass validation without `--force`."""
     monkeypatch.setattr("tars_settings.fleet.push.plan._check_schemas", lambda *_: None)
-    monkeypatch.setattr("tars_settings.fleet.push.plan.preflight", lambda *_: ())
+    monkeypatch.setattr("tars_settings.fleet.push.plan.preflight", lambda *_: PreflightResult())
 
 
 def departures(fleet: Fleet) -> list[Departure]:
