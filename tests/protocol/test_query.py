@@ -61,6 +61,13 @@ def test_a_response_that_is_too_large_loses_all_local_values_and_then_its_last_s
     assert open_answer(seal_answer(answer, REPLY_KEY.address), REPLY_KEY) == Answer("1", (small,))
 
 
+def test_a_response_that_is_too_large_loses_its_startup_reads_before_any_setting() -> None:
+    settings = InUse("a", 1, "default"), InUse("b", 2, "default")
+    reads = {f"key{start}": LARGE[start : start + 60] for start in range(0, len(LARGE), 60)}
+    answer = Answer("1", settings, startup_reads=reads)
+    assert open_answer(seal_answer(answer, REPLY_KEY.address), REPLY_KEY) == Answer("1", settings)
+
+
 def test_rejections_are_never_dropped_from_a_response() -> None:
     refusals = tuple(Refusal("stt", 1, "a", LARGE[start : start + 300]) for start in range(0, len(LARGE), 300))
     answer = Answer("1", refused=refusals)
