@@ -106,6 +106,16 @@ PROGRAMS = {
         """,
         "1 1 True",
     ),
+    "a class that cloudpickle sends by value to a host without the library": (
+        """
+        import cloudpickle, conf, subprocess
+        s = start()
+        cloudpickle.register_pickle_by_value(conf)
+        load = "import pickle, sys; sys.modules['tars_settings'] = None; print(pickle.load(sys.stdin.buffer).url)"
+        subprocess.run([sys.executable, "-c", load], input=cloudpickle.dumps(s.db), check=True)
+        """,
+        "u",
+    ),
     "copies, pickles and dumps": (
         """
         import copy, pickle

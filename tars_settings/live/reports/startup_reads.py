@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from tars_settings.live.binding import Binding
 from tars_settings.live.watch import values_differ
-from tars_settings.protocol.names import KeySet, top_level_field
+from tars_settings.protocol.names import KeySet, keys_above, top_level_field
 from tars_settings.schema.model import SettingInfo, parse_setting_infos
 from tars_settings.settings.model import Settings
 from tars_settings.settings.reads import find_startup_reads
@@ -49,7 +49,8 @@ def _find_reads(binding: Binding[Settings], keys: Sequence[str]) -> list[_Read]:
         return []
     model = binding.model
     own_keys = [field_key(model, key) for key in keys or model.model_fields]
-    places = find_startup_reads(binding.snapshot.settings, set(map(top_level_field, own_keys)), binding.started_s)
+    fields = set(map(top_level_field, own_keys))
+    places = find_startup_reads(binding.snapshot.settings, fields, binding.started_s)
     if not places:
         return []
     wanted = KeySet(own_keys)
@@ -57,7 +58,10 @@ def _find_reads(binding: Binding[Settings], keys: Sequence[str]) -> list[_Read]:
     reads = []
     for info in parse_setting_infos(binding.load_schema()):
         own_key = field_key(model, info.key)
-        if own_key in places and wanted.overlaps(own_key) and not watched.overlaps(own_key):
-            place = printable(places[own_key])[-MAX_PLACE_LENGTH:]  # A file's name need not even be valid UTF-8.
-            reads.append(_Read(info, own_key, place))
+        if top_level_field(own_key) not in fields or not wanted.overlaps(own_key) or watched.overlaps(own_key):
+            continue
+        for key in keys_above(own_key):  # An optional model that is None has been read instead of its fields.
+            if key in places:
+                place = printable(places[key])[-MAX_PLACE_LENGTH:]  # A file's name need not even be valid UTF-8.
+                reads.append(_Read(info, own_key, place))
     return reads

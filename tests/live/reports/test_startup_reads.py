@@ -36,6 +36,10 @@ class Server(BaseModel):
     url: str = "a"
 
 
+class Proxy(BaseModel):
+    url: str = "a"
+
+
 @dataclass
 class Retry:
     times: int = 1
@@ -55,6 +59,7 @@ class App(Settings, service="app"):
     primary: Server = Server()
     backup: Server = Server()
     retry: Retry = Retry()
+    proxy: Proxy | None = None
 
     @property
     def address(self):
@@ -116,6 +121,7 @@ STORIES = {
     ),
     "a whole model": Story({"db": {"pool": 2}}, ["db.pool"], attrgetter("db.pool", "db.url")),
     "a frozen model": Story({"tls.version": 3}, ["tls.version"], attrgetter("tls.version")),
+    "an optional model that is None": Story({"proxy.url": "b"}, ["proxy.url"], attrgetter("proxy")),
     "a dict's entry": Story({"quotas.kitchen": 2}, ["quotas"], attrgetter("quotas")),
     "a property": Story({"host": "x"}, ["host"], attrgetter("address")),
     "an alias": Story({"SIZE_MB": 2}, ["size"], attrgetter("size")),
@@ -246,6 +252,14 @@ def test_a_child_that_was_just_forked_gives_no_note(fleet: InMemoryFleet) -> Non
 
     assert list_keys() == ["rate"]
     run_in_child(expect_none)
+
+
+def test_a_hook_that_other_code_has_replaced_gives_no_note(fleet: InMemoryFleet) -> None:
+    settings = fleet.join(App).current
+    attrgetter("rate", "db.pool")(settings)
+    Db.__getattribute__ = object.__getattribute__
+    fleet.advance(MIN_AGE_S)
+    assert list(ask(fleet)) == ["rate"]
 
 
 def count_python_calls(settings: App) -> int:
