@@ -12,7 +12,8 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 from pydantic_settings import BaseSettings, SecretsSettingsSource
 
-from tars_settings.settings.fields import all_types_in, fields_of, fields_of_types
+from tars_settings.settings.annotations import all_types_in
+from tars_settings.settings.fields import fields_of, fields_of_types
 from tars_settings.settings.local_files import to_paths
 
 

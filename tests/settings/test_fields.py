@@ -8,7 +8,8 @@ from pydantic import AliasChoices, AliasPath, BaseModel, Field, RootModel, Secre
 from typing_extensions import TypeAliasType, TypedDict
 
 from tars_settings import Settings, SettingsConfigDict
-from tars_settings.settings.fields import fields_of, is_secret, key_at, require_field, variables
+from tars_settings.settings.annotations import is_secret
+from tars_settings.settings.fields import fields_of, key_at, require_field, variables
 
 Token = TypeAliasType("Token", SecretStr)
 Key = NewType("Key", SecretStr)

@@ -19,16 +19,9 @@ from pydantic_settings import BaseSettings
 from tars_settings.protocol.merge import Assignment, overlay
 from tars_settings.protocol.names import overlap, top_level_field
 from tars_settings.protocol.query import LocalInput
+from tars_settings.settings.annotations import all_types_in, types_in
 from tars_settings.settings.constructor import Call
-from tars_settings.settings.fields import (
-    all_types_in,
-    fields_of,
-    key_of_variable,
-    path_to,
-    settings_classes_in,
-    types_in,
-    variable_keys,
-)
+from tars_settings.settings.fields import fields_of, key_of_variable, path_to, settings_classes_in, variable_keys
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import DEFAULTS_SOURCE, DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
 from tars_settings.settings.validation.aliases import resolve_shared_names, use_field_names

@@ -9,7 +9,8 @@ from typing import Any
 from pydantic import BaseModel
 
 from tars_settings.protocol.names import join_names, keys_above
-from tars_settings.settings.fields import fields_of_types, input_at, path_to, types_in
+from tars_settings.settings.annotations import types_in
+from tars_settings.settings.fields import fields_of_types, input_at, path_to
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.object_tree import (
     MISSING,

@@ -15,7 +15,8 @@ from pydantic import BaseModel
 
 from tars_settings.protocol.merge import Assignment, order_by_specificity
 from tars_settings.protocol.names import join_names, top_level_field
-from tars_settings.settings.fields import ModelField, fields_of, find_field, path_to, types_in, variables
+from tars_settings.settings.annotations import types_in
+from tars_settings.settings.fields import ModelField, fields_of, find_field, path_to, variables
 
 
 def use_field_names(model: type[BaseModel], assignments: Iterable[Assignment]) -> list[Assignment]:

@@ -14,7 +14,8 @@ from pydantic_core import PydanticUndefined
 from tars_settings.limits import MAX_LOCAL_LENGTH, MAX_STATUS_ITEMS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.protocol.names import join_names, keys_above
 from tars_settings.protocol.status import LocalKeys
-from tars_settings.settings.fields import ModelField, fields_of, path_to, types_in, variables
+from tars_settings.settings.annotations import types_in
+from tars_settings.settings.fields import ModelField, fields_of, path_to, variables
 from tars_settings.settings.provenance import (
     ASSIGNMENT,
     DEFAULTS_SOURCE,

@@ -11,6 +11,7 @@ pydantic then chooses the member, as it would for any other input.
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, get_args, get_origin
 
+from tars_settings.settings.annotations import unwrap
 from tars_settings.settings.fields import fields_of, find_field
 
 
@@ -56,6 +57,7 @@ def _has_other_tag(member: Any, values: Mapping[str, Any]) -> bool:
 
 def _is_allowed(annotation: Any, value: Any) -> bool:
     """Return False if the annotation is a `Literal` without this choice. Members of enums are pushed by value."""
-    if get_origin(annotation) is not Literal:
+    type_ = unwrap(annotation)
+    if get_origin(type_) is not Literal:
         return True
-    return any(value in (choice, getattr(choice, "value", choice)) for choice in get_args(annotation))
+    return any(value in (choice, getattr(choice, "value", choice)) for choice in get_args(type_))

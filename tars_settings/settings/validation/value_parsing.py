@@ -9,7 +9,8 @@ from typing import Any, get_args, get_origin
 from pydantic import SecretStr
 from pydantic_settings import BaseSettings, EnvSettingsSource
 
-from tars_settings.settings.fields import ModelField, find_field, types_in
+from tars_settings.settings.annotations import types_in
+from tars_settings.settings.fields import ModelField, find_field
 from tars_settings.settings.validation.union_members import narrow_members
 
 _STRING_TYPES = (str, SecretStr)
@@ -70,6 +71,8 @@ def to_input(annotations: Iterable[Any], value: Any) -> Any:
         field = find_field(members, name)
         if field is None:
             result[name] = to_input([], inner)
+        elif field.info is None:  # Whether a standard dataclass accepts the name of a field with an alias is unknown.
+            result[field.inputs[0]] = to_input([field.annotation], inner)
         else:
             input_name = field.input_in(value) if field.inputs else name
             result[input_name] = to_input([field.annotation], inner)

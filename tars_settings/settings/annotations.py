@@ -1,0 +1,232 @@
+"""Resolving annotations to the types that pydantic validates, however they are spelled.
+
+A type can hide behind a quoted or postponed name, an alias, a type variable, `Self`, or a qualifier such as `Final`.
+Two spellings that pydantic treats as one type resolve to the same type here. Nothing is guessed: what cannot be
+resolved becomes `Unresolved`.
+"""
+
+import dataclasses
+import sys
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from types import NoneType, UnionType
+from typing import Annotated, Any, Final, NotRequired, Required, Self, TypeVar, Union, get_args, get_origin
+
+from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
+from pydantic.dataclasses import rebuild_dataclass
+from pydantic.fields import FieldInfo
+from pydantic_settings import BaseSettings
+from typing_extensions import Format, NoDefault, ReadOnly, get_annotations, get_type_hints, is_typeddict
+
+
+class Unresolved:
+    """Stands for a type that only pydantic could find. Its value counts as a secret, and can only be pushed whole."""
+
+
+_SECRETS = (Secret, SecretStr, SecretBytes, Unresolved)
+_WRAPPERS = (Annotated, Final, NotRequired, ReadOnly, Required)
+"""Each has the real type as its first argument."""
+
+
+def types_in(annotation: Any) -> list[Any]:
+    """Return the types that an annotation allows, except `None`. A union gives its members, a root model its root."""
+    if type(annotation) is type and annotation is not NoneType:  # Most annotations are plain classes.
+        return [annotation]
+    type_ = unwrap(annotation)
+    if get_origin(type_) in (Union, UnionType):
+        types = []
+        for member in get_args(type_):
+            types += types_in(member)
+        return types
+    if isinstance(type_, type) and issubclass(type_, RootModel) and type_.model_fields:
+        return types_in(annotations_of(type_)["root"])
+    return [] if type_ is NoneType else [type_]
+
+
+def unwrap(annotation: Any) -> Any:
+    """Return what an alias, a `NewType`, a type variable, `Annotated` or a qualifier stands for, at the top level."""
+    origin = get_origin(annotation)
+    if origin in _WRAPPERS:
+        return unwrap(get_args(annotation)[0])
+    if isinstance(annotation, dataclasses.InitVar):
+        return unwrap(annotation.type)
+    if isinstance(annotation, TypeVar):
+        return unwrap(_resolve_variable(annotation))
+    if hasattr(origin or annotation, "__value__"):  # a type alias
+        return unwrap(_with_arguments(_resolve_alias(origin or annotation), annotation))
+    if hasattr(annotation, "__supertype__"):  # a NewType
+        return unwrap(annotation.__supertype__)
+    return annotation
+
+
+def all_types_in(annotation: Any) -> Iterator[Any]:
+    """Yield the types in an annotation recursively, including item types and the types of fields."""
+    annotations = [annotation]
+    seen: set[int] = set()
+    for inner in annotations:  # The list is a work queue that grows during the loop.
+        if id(inner) not in seen:
+            seen.add(id(inner))
+            annotations += [*get_args(inner), *types_in(inner), *annotations_of(inner).values()]
+            yield without_arguments(inner)
+
+
+def is_secret(annotation: Any) -> bool:
+    """Return whether a type is a secret or contains one, for example in a list, a dataclass or a nested model."""
+    return any(isinstance(type_, type) and issubclass(type_, _SECRETS) for type_ in all_types_in(annotation))
+
+
+def without_arguments(type_: Any) -> Any:
+    """Return `dict` for `dict[str, int]`."""
+    return type_ if isinstance(type_, type) else get_origin(type_) or type_
+
+
+def annotations_of(type_: Any) -> Mapping[str, Any]:
+    """Return the resolved annotation of each field of a model, dataclass, TypedDict or named tuple, by name.
+
+    Those of `Box[Db]` have `Db` in place of the type variable. Any other type has none.
+    """
+    class_ = without_arguments(type_)
+    if not isinstance(class_, type):
+        return {}
+    annotations = _resolve_fields(class_) if complete(class_) else _resolve_fields.__wrapped__(class_)
+    if class_ is type_:
+        return annotations
+    return {name: _with_arguments(annotation, type_) for name, annotation in annotations.items()}
+
+
+def complete(class_: Any) -> bool:
+    """Let pydantic resolve the names in a class, and return whether its fields are final.
+
+    If a model names a class that is defined further down, pydantic waits until it is called, which may never happen.
+    """
+    if getattr(class_, "__pydantic_complete__", True):
+        return True
+    if not issubclass(class_, BaseModel):
+        return bool(rebuild_dataclass(class_, raise_errors=False, _types_namespace=_find_local_classes(class_)))
+    if not class_.__pydantic_fields_complete__:  # Otherwise it may have `defer_build`, and should stay unbuilt.
+        class_.model_rebuild(raise_errors=False, _types_namespace=_find_local_classes(class_))
+    return bool(class_.__pydantic_fields_complete__)
+
+
+@lru_cache(maxsize=512)
+def _resolve_fields(class_: Any) -> Mapping[str, Any]:
+    infos = getattr(class_, "__pydantic_fields__", None)
+    if infos is None:
+        annotations = _resolve_standard_fields(class_)
+    elif complete(class_):
+        annotations = {name: info.annotation for name, info in infos.items()}
+    else:
+        annotations = {name: _resolve(info.annotation, class_) for name, info in infos.items()}
+    for name, annotation in annotations.items():
+        if _contains_self(annotation):
+            annotations[name] = _substitute(annotation, ((Self, class_),))
+    return annotations
+
+
+def _resolve_standard_fields(class_: type) -> dict[str, Any]:
+    """Resolve a class of the standard library's kinds field by field, so that one unknown name affects no others."""
+    is_named_tuple = issubclass(class_, tuple) and hasattr(class_, "_fields")
+    if not (is_named_tuple or is_typeddict(class_) or dataclasses.is_dataclass(class_)):
+        return {}
+    annotations = {}
+    for base in reversed(class_.__mro__):
+        for name, annotation in get_annotations(base, format=Format.FORWARDREF).items():
+            annotations[name] = _resolve(annotation, base)
+    if not dataclasses.is_dataclass(class_):
+        return annotations
+    names = {field.name for field in dataclasses.fields(class_)}  # Class variables are annotated too.
+    return {name: it for name, it in annotations.items() if name in names or isinstance(it, dataclasses.InitVar)}
+
+
+def _contains_self(annotation: Any) -> bool:
+    return annotation is Self or any(map(_contains_self, getattr(annotation, "__args__", ())))
+
+
+@lru_cache(maxsize=512)
+def _resolve_alias(alias: Any) -> Any:
+    try:
+        value = alias.__value__
+    except NameError:  # The `type` statement evaluates it only now.
+        return Unresolved
+    return _resolve(value, alias)
+
+
+@lru_cache(maxsize=512)
+def _resolve_variable(variable: Any) -> Any:
+    """Return what pydantic uses for a type variable that has no argument."""
+    if getattr(variable, "__default__", NoDefault) is not NoDefault:
+        return _resolve(variable.__default__, variable)
+    return _resolve(Union[variable.__constraints__ or variable.__bound__ or Any], variable)  # noqa: UP007
+
+
+def _with_arguments(annotation: Any, generic: Any) -> Any:
+    """Return an annotation from the definition of a generic type, with the arguments of *generic* filled in."""
+    variables = getattr(get_origin(generic), "__parameters__", ())
+    if not variables:
+        return annotation
+    try:
+        return _substitute(annotation, tuple(zip(variables, get_args(generic), strict=False)))
+    except TypeError:  # An argument is unhashable.
+        return Unresolved
+
+
+@lru_cache(maxsize=512)
+def _substitute(annotation: Any, replacements: tuple[tuple[Any, Any], ...]) -> Any:
+    """Cached, because `all_types_in` leaves a recursive type only when it meets the same object again."""
+    info = FieldInfo(annotation=annotation)
+    info.apply_typevars_map(dict(replacements))
+    return info.annotation
+
+
+def _resolve(annotation: Any, owner: Any) -> Any:
+    """Return an annotation of a class, alias or type variable with types in place of names, or else `Unresolved`."""
+    holder = type("Holder", (), {"__annotations__": {"field": annotation}})
+    names = _find_names(owner)
+    with suppress(Exception):  # Evaluating an annotation can raise anything.
+        return get_type_hints(holder, {}, names, include_extras=True)["field"]
+    with suppress(Exception):
+        return get_type_hints(holder, {}, _find_local_classes(owner) | names, include_extras=True)["field"]
+    return Unresolved
+
+
+def _find_names(owner: Any) -> dict[str, Any]:
+    """Return the names that the annotations of a class, alias or type variable can use."""
+    names = dict(getattr(sys.modules.get(owner.__module__), "__dict__", {}))
+    members = dict(getattr(owner, "__dict__", {}))
+    names |= {name: member for name, member in members.items() if _is_class_or_alias(member)}  # but no default
+    for member in (owner, *getattr(owner, "__type_params__", ())):
+        names[member.__name__] = member
+    return names
+
+
+def _is_class_or_alias(member: Any) -> bool:
+    return isinstance(member, type) or type(member).__name__ == "TypeAliasType"
+
+
+def _find_local_classes(owner: Any) -> dict[str, type]:
+    """Return the classes that pydantic has found beside *owner* in a settings class, but that its module lacks.
+
+    They are local to a function, for example. A name that several of them have is omitted.
+    """
+    models = [BaseSettings]
+    for model in models:  # The list grows during the loop.
+        models += model.__subclasses__()
+        classes = _classes_in_schema(model) if model.__pydantic_complete__ else set()
+        if owner in classes:
+            counts = Counter(class_.__name__ for class_ in classes)
+            counts.update(_find_names(owner).keys())
+            return {class_.__name__: class_ for class_ in classes if counts[class_.__name__] == 1}
+    return {}
+
+
+@lru_cache(maxsize=512)
+def _classes_in_schema(model: type[BaseModel]) -> set[type]:
+    parts: list[Any] = [model.__pydantic_core_schema__]
+    seen: set[int] = set()
+    for part in parts:  # The list grows during the loop.
+        if isinstance(part, dict | list | tuple) and id(part) not in seen:
+            seen.add(id(part))
+            parts += part.values() if isinstance(part, dict) else part
+    return {part for part in parts if isinstance(part, type)}
