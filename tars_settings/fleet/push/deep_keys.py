@@ -1,0 +1,51 @@
+"""Refusing a key that misses what it names inside an untyped value, such as a `dict[str, Any]`.
+
+The schema allows any key there, so only the scope's current value shows what a key would hit:
+
+- `handlers.1` would replace the list `handlers` with a dict.
+- `loggers.uvicorn.access.level` would add an entry `uvicorn`, and leave the logger `uvicorn.access` unchanged.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from msgspec import UNSET
+
+from tars_settings.errors import ObjectionError
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.suggestions import ListItemError
+from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.names import join_names, keys_above, names_in
+
+
+def check_deep_keys(snapshot: FleetSnapshot, scope: str, keys: Collection[str], unset: Collection[str]) -> None:
+    """Raise ObjectionError if one of the *keys* that a push sets has a list's index, or misses an entry with a dot."""
+    declared = snapshot._scope_schema(scope).settings
+    changed = {*keys, *unset}
+    deep_keys = []
+    for key in keys:
+        is_parent_replaced = not changed.isdisjoint(keys_above(key)[1:])
+        could_miss = key.count(".") > 1 or key[-1].isdigit()
+        if could_miss and key not in declared and not is_parent_replaced:
+            deep_keys.append(key)
+    if deep_keys:
+        settings = {setting.info.key: setting.value for setting in snapshot.select_settings(scope, deep_keys)}
+        for key in deep_keys:
+            _check_key(key, settings)
+
+
+def _check_key(key: str, settings: Mapping[str, Any]) -> None:
+    """Follow a key into the values of the *settings*, one name at a time."""
+    names, value = names_in(key), None
+    for depth, name in enumerate(names):
+        parent = join_names(names[:depth])
+        value = settings.get(parent, value)
+        if isinstance(value, list) and value and name.removeprefix("-").isdigit():
+            raise ListItemError(f"{parent} is a list, and its items have no keys.", is_mistake=True)
+        entries = value if isinstance(value, dict) else {}
+        for end in range(depth + 2, len(names) + 1):
+            entry = ".".join(names[depth:end])
+            if entry in entries and look_up(entries, join_names(names[depth:end])) is UNSET:
+                meant = join_names([*names[:depth], entry, *names[end:]])
+                raise ObjectionError(f"{parent} has an entry {entry}. Did you mean {meant}?")
+        value = entries.get(name)
