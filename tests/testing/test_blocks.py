@@ -2,7 +2,8 @@
 
 import asyncio
 import unittest
-from contextlib import asynccontextmanager
+import warnings
+from contextlib import ExitStack, asynccontextmanager
 
 import pytest
 from pydantic_settings import BaseSettings
@@ -124,3 +125,27 @@ def test_a_plain_pydantic_class_gets_a_warning():
     with pytest.warns(RuntimeWarning, match="no effect on Plain") as caught, override(Plain, rate=2):
         assert Plain().rate == 1
     assert [warning.filename for warning in caught] == [__file__]
+
+
+def test_the_base_class_of_a_framework_gets_no_warning():
+    class Framework(BaseSettings):
+        rate: int = 1
+
+    class Shop(Settings, Framework):
+        pass
+
+    with warnings.catch_warnings(action="error"), override(Framework, rate=2):
+        assert Shop().rate == 2
+
+
+def test_a_block_that_ends_early_leaves_the_override_of_a_later_one():
+    class Shop(Settings):
+        rate: int = 1
+        database: str = "real"
+
+    settings, module_fixture = Shop(), ExitStack()
+    module_fixture.enter_context(override(Shop, rate=2))
+    with override(Shop, database="test"):
+        module_fixture.close()
+        assert (settings.rate, settings.database) == (1, "test")
+    assert (settings.rate, settings.database) == (1, "real")
