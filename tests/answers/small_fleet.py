@@ -99,6 +99,8 @@ def start_small_fleet(directory: Path) -> Iterator[SmallFleet]:
         ann = Person("ann", directory)
         variables = ann.read("init", broker.url)["environment"]
         bob = Person("bob", directory, variables)
+        for person in ann, bob:  # `doctor` prints the host's name.
+            person.environment["TARS_SETTINGS_INSTANCE"] = "laptop"
         ann.type("keys", "add", "bob", bob.read("keys", "new")["public_key"], "stt-worker")
         with Workers(variables, broker, directory) as workers:
             for room in ("kitchen", "office"):

@@ -93,3 +93,16 @@ def test_logging_a_deprecated_field_emits_no_warning(tars_fleet, caplog, recwarn
     revision = tars_fleet.push("old", {"hosts": ["b"]}).epoch
     assert logged(caplog) == [("old", revision, ["hosts"])]
     assert [warning for warning in recwarn if warning.category is DeprecationWarning] == []
+
+
+def test_a_start_is_logged_once_with_its_fleet_and_revisions_but_no_credentials(fleet, operator, caplog, monkeypatch):
+    revision = operator.push("app", {"rate": 4711}, force=True).epoch
+    monkeypatch.setenv("TARS_SETTINGS_BROKER", fleet.broker.url.replace("//", "//worker:sesame@"))
+    monkeypatch.setenv("TARS_SETTINGS_GROUPS", "berlin")
+    caplog.set_level(logging.INFO, "tars_settings")
+    with join(fetch(App)):
+        pass
+    scopes = f"_all, app (revision {revision}), app@berlin, app@pi-3"
+    assert [it for it in caplog.messages if "joins" in it] == [
+        f"App joins system/config on {fleet.broker.url}, with {scopes}"
+    ]
