@@ -177,6 +177,15 @@ def test_sixty_workers_are_forgotten_with_ten_unconfirmed_messages(fleet: Broker
         assert operator.problems == ()
 
 
+def test_a_push_above_an_unannounced_size_limit_fails_with_its_size(tmp_path: Path, short_waits: None) -> None:
+    with (
+        Mosquitto(options=["message_size_limit 2000"]) as broker,
+        BrokerFleet(broker, tmp_path).operator() as operator,
+        pytest.raises(BrokerError, match=r"\([2-4],\d{3} bytes\)"),
+    ):
+        operator.push("stt-worker", {"text": random_text(0, 4000)}, force=True, timeout_s=0)
+
+
 def test_old_pushes_make_room_if_the_broker_accepts_only_small_messages(tmp_path: Path) -> None:
     with Mosquitto(options=["max_packet_size 2000"]) as broker, BrokerFleet(broker, tmp_path).operator() as operator:
         epoch = 0

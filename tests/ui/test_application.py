@@ -147,8 +147,8 @@ def test_a_program_changes_a_setting_and_hears_of_it(address: str, program: http
 @pytest.mark.parametrize(
     ("path", "body", "status", "error"),
     [
-        ("settings?scope=stt-wrker", None, 400, "no worker of stt-wrker has ever joined this fleet. Did you mean"),
-        ("history?scope=a b", None, 400, "no worker of a b has ever joined this fleet."),
+        ("settings?scope=stt-wrker", None, 400, "no worker of stt-wrker is known in this fleet. Did you mean"),
+        ("history?scope=a b", None, 400, "no worker of a b is known in this fleet."),
         ("workers?limit=many", None, 400, "Expected `int`, got `str` - at `$.limit`"),
         ("workers?scop=stt-worker", None, 400, "invalid request: Object contains unknown field `scop`"),
         ("push", None, 404, "GET /api/push does not exist. /api/openapi.json lists all endpoints"),
