@@ -4,6 +4,7 @@ The schema allows any key there, so only the scope's current value shows what a 
 
 - `handlers.1` would replace the list `handlers` with a dict.
 - `loggers.uvicorn.access.level` would add an entry `uvicorn`, and leave the logger `uvicorn.access` unchanged.
+- `handlers[0]`, which is how a diff shows an item, would add an entry with that name.
 """
 
 from collections.abc import Collection, Mapping
@@ -25,7 +26,7 @@ def check_deep_keys(snapshot: FleetSnapshot, scope: str, keys: Collection[str], 
     deep_keys = []
     for key in keys:
         is_parent_replaced = not changed.isdisjoint(keys_above(key)[1:])
-        could_miss = key.count(".") > 1 or key[-1].isdigit()
+        could_miss = key.count(".") > 1 or key[-1].isdigit() or "[" in key
         if could_miss and key not in declared and not is_parent_replaced:
             deep_keys.append(key)
     if deep_keys:
@@ -41,11 +42,24 @@ def _check_key(key: str, settings: Mapping[str, Any]) -> None:
         parent = join_names(names[:depth])
         value = settings.get(parent, value)
         if isinstance(value, list) and value and name.removeprefix("-").isdigit():
-            raise ListItemError(f"{parent} is a list, and its items have no keys.", is_mistake=True)
+            raise _list_error(parent)
         entries = value if isinstance(value, dict) else {}
+        before_bracket = name.partition("[")[0]
+        if name not in entries and before_bracket in entries:
+            raise _bracket_error(join_names([*names[:depth], before_bracket]), entries[before_bracket])
         for end in range(depth + 2, len(names) + 1):
             entry = ".".join(names[depth:end])
             if entry in entries and look_up(entries, join_names(names[depth:end])) is UNSET:
                 meant = join_names([*names[:depth], entry, *names[end:]])
                 raise ObjectionError(f"{parent} has an entry {entry}. Did you mean {meant}?")
         value = entries.get(name)
+
+
+def _list_error(key: str) -> ObjectionError:
+    return ListItemError(f"{key} is a list, and its items have no keys.", is_mistake=True)
+
+
+def _bracket_error(key: str, value: Any) -> ObjectionError:
+    if isinstance(value, list):
+        return _list_error(key)
+    return ObjectionError(f"a key has no brackets: write {key}.NAME, with %2E for each dot in the name")

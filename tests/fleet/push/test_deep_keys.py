@@ -30,6 +30,8 @@ class App(Settings, service="app"):
         ("logging.root.handlers.-1", "logging.root.handlers is a list"),
         ("logging.root.handlers.0.level", "logging.root.handlers is a list"),
         ("logging.loggers.uvicorn.access.level", "Did you mean logging.loggers.uvicorn%2Eaccess.level?"),
+        ("logging.root.handlers[0]", "logging.root.handlers is a list"),
+        ('logging.loggers["uvicorn.access"].level', "write logging.loggers.NAME, with %2E"),
         ("logging.loggers.gpt-4.1", "Did you mean logging.loggers.gpt-4%2E1?"),
     ],
 )
