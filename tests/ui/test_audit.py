@@ -73,6 +73,15 @@ def test_the_log_names_who_looked_at_a_secret_and_who_was_refused_what(
     assert "sesame" not in caplog.text
 
 
+def test_a_request_in_latin_1_is_invalid_and_a_denied_one_is_logged(
+    client: TestClient, caplog: pytest.LogCaptureFixture
+) -> None:
+    body = '{"scope": "app", "values": {"room": "Küche"}}'.encode("latin-1")
+    assert client.post("/settings/api/push", content=body, headers={"user": "ben"}).status_code == 400
+    assert client.post("/settings/api/push", content=body, headers={"user": "eva"}).status_code == 403
+    assert "eva was denied" in caplog.text
+
+
 def test_a_typed_text_adds_no_line_to_the_log(client: TestClient, caplog: pytest.LogCaptureFixture) -> None:
     client.post("/settings/api/reveal", json={"scope": "app", "key": FORGERY}, headers={"user": "ben"})
     client.post("/settings/api/reveal", json={"scope": FORGERY, "key": "token"}, headers={"user": "ben"})
