@@ -51,7 +51,7 @@ def is_confirmed_within(host, duration_s):
     return host.peer.is_stored(JOURNAL)
 
 
-def count_read_backs(host):
+def count_confirmation_requests(host):
     return host.events.count(Subscribed((JOURNAL,)))
 
 
@@ -62,7 +62,7 @@ def test_a_forwarded_push_is_neither_confirmed_nor_saved_and_causes_no_busy_loop
     assert not is_confirmed_within(host, 60)
     assert host.disk.get(JOURNAL) == saved
     assert len(host.world.publishes) <= 10
-    assert count_read_backs(host) <= 50
+    assert count_confirmation_requests(host) <= 50
 
 
 def test_a_push_is_confirmed_once_a_repair_is_retained(host, store_after):
@@ -85,8 +85,8 @@ def test_pushes_that_are_stored_late_are_confirmed_and_saved_without_a_repair(ho
 
 
 @pytest.mark.parametrize("latency_s", [0.02, 1])
-def test_a_prompt_broker_needs_no_read_back(host, latency_s):
+def test_a_prompt_broker_needs_no_confirmation_request(host, latency_s):
     host.latency_s = latency_s
     push(host)
     host.world.run(15)
-    assert (host.peer.is_stored(JOURNAL), count_read_backs(host)) == (True, 0)
+    assert (host.peer.is_stored(JOURNAL), count_confirmation_requests(host)) == (True, 0)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
 from tars_settings.live.binding import Binding
-from tars_settings.live.reports.status_readback import Found, ReadBack, SchemaUploads
+from tars_settings.live.reports.status_readback import Found, SchemaUploads, StatusReadBack
 from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.events import Connected, Event, Now, Publish, PublishDenied, Received
 from tars_settings.protocol.status import Status, encode_status, parse_status, pod_lifetime_s
@@ -36,7 +36,7 @@ class StatusPublisher:
         self._next_refresh_s = math.inf
         self._clock_offset_s = 0.0
         """Wall time minus monotonic time, as of the last clock jump."""
-        self._read_back = ReadBack(client.runtime.read_back_delay_s, client.runtime.clock.monotonic())
+        self._read_back = StatusReadBack(client.runtime.read_back_delay_s, client.runtime.clock.monotonic())
         self._is_echoed = False
         """Whether a read-back has left a subscription on which the broker echoes this worker's statuses."""
         self._schema_uploads = SchemaUploads()
@@ -57,7 +57,7 @@ class StatusPublisher:
         """Start the read-back afresh in each session, and track what may have become of the schemas."""
         if isinstance(event, Connected):
             runtime = self._client.runtime
-            self._read_back = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
+            self._read_back = StatusReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
             self._is_echoed = False
             self._schema_uploads.on_connected(will, is_frugal=event.is_frugal)
         elif isinstance(event, PublishDenied):

@@ -27,7 +27,7 @@ class Found(Enum):
     NAME_CLASH = "the status of another running process with the same name"
 
 
-class ReadBack:
+class StatusReadBack:
     """Decides when a worker reads its status back and when it republishes it, for one session with a broker.
 
     It has no clock and does no I/O. Times are in seconds on the monotonic clock.

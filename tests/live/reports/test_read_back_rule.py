@@ -5,22 +5,22 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.live.reports.status_readback import MAX_REPAIRS, Found, ReadBack
+from tars_settings.live.reports.status_readback import MAX_REPAIRS, Found, StatusReadBack
 from tars_settings.protocol.status import Status
 
 OWN = Status("ready", at=1000, run="own")
 WRONG = [None, Status("offline"), replace(OWN, trust=1), replace(OWN, at=999), replace(OWN, run="previous", at=900)]
 
 
-def reading() -> ReadBack:
-    rule = ReadBack(2, 0)
+def reading() -> StatusReadBack:
+    rule = StatusReadBack(2, 0)
     rule.on_published(OWN, 0)
     assert not rule.poll(1.9)
     assert rule.poll(2)
     return rule
 
 
-def confirmed() -> ReadBack:
+def confirmed() -> StatusReadBack:
     rule = reading()
     assert rule.on_received(OWN, retained=True) is Found.CURRENT
     assert (rule.needs_repair, rule.next_s) == (False, math.inf)
@@ -81,14 +81,14 @@ def test_a_host_with_the_same_name_is_recognised_despite_clock_skew(skew_s: int)
 
 
 def test_nothing_is_checked_before_the_first_status():
-    rule = ReadBack(2, 10)
+    rule = StatusReadBack(2, 10)
     rule.on_replay(10)
     assert rule.on_received(None, retained=False) is None
     assert (rule.next_s, rule.needs_repair, rule.watch_until_s) == (math.inf, False, 510)
 
 
 def test_a_replay_does_not_postpone_a_read_back():
-    rule = ReadBack(2, 0)
+    rule = StatusReadBack(2, 0)
     rule.on_published(OWN, 0)
     rule.on_replay(1)
     assert rule.next_s == 2
@@ -114,7 +114,7 @@ def test_an_unconfirmed_repair_keeps_its_delay_until_the_status_changes():
     ("run", "is_reading", "needs_repair"), [("own", False, False), ("own", True, True), ("old", False, True)]
 )
 def test_an_earlier_status_counts_as_an_echo_only_before_the_read_back(run, is_reading, needs_repair):
-    rule = ReadBack(2, 0)
+    rule = StatusReadBack(2, 0)
     rule.on_published(OWN, 0)
     rule.poll(2 if is_reading else 1)
     assert rule.on_received(replace(OWN, at=999, run=run), retained=False) is Found.OUTDATED

@@ -10,8 +10,8 @@ DELAYS_S = (0.02, 0.1, 0.4, 1.1)
 """The times of the requests after the live message. They end before most repairs are due."""
 
 
-class ReadBacks:
-    """The remaining requests of one connection."""
+class ConfirmationRequests:
+    """When to subscribe again to each topic with an unconfirmed write, on one connection."""
 
     def __init__(self) -> None:
         self._due_s: dict[str, list[float]] = {}
