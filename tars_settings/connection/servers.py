@@ -13,8 +13,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from urllib.request import getproxies
 
-from tars_settings.connection.address import DEFAULT_PORTS, BrokerAddress, is_tls_refusal
+from tars_settings.connection.address import DEFAULT_PORTS, BrokerAddress
 from tars_settings.connection.problems import explain, explain_refusal
+from tars_settings.connection.socket_adapters import is_tls_refusal
 from tars_settings.errors import BrokerError, LoginRefusedError
 
 _CONFIGURATION_ERRORS = (socket.gaierror, ssl.SSLError, FileNotFoundError, PermissionError)
