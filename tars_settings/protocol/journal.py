@@ -1,4 +1,24 @@
-"""Journals: the signed deltas of one writer in one scope (PROTOCOL section 4)."""
+"""Journals: the signed deltas of one writer in one scope (PROTOCOL section 4).
+
+A *writer* is an operator who may sign pushes, and a *scope* is their target, such as a service or one of its groups. A
+*delta* records one push, and its *epoch* is the push's revision number: the higher one wins. Each key that a delta sets
+or unsets is an *assignment*, and an unset is also called a *tombstone*. The key `audio` is an *ancestor* of
+`audio.gain`, so an assignment to it replaces both.
+
+A journal travels as one *line* of signed JSON, in the message on the writer's topic for the scope. A new journal
+replaces an old one only if it *covers* it: see `Journal.covers`. Otherwise the two are *concurrent*, as when two hosts
+push with one writer key without seeing each other. They then share the message, and both apply.
+
+Three cases take extra care, because all versions of this library must keep the same journals:
+
+- A *void* delta is one that this version cannot interpret, for example because a field has the wrong type. It has no
+  effect but is preserved, since a newer version may understand it.
+- A *lone surrogate* is half of a UTF-16 pair, which JavaScript emits for a string that was cut inside an emoji. Its
+  delta has no effect. The JSON parser would reject the whole journal, so the surrogate is first *marked* with `MARK`.
+- An *entry* is a dict item whose name is not an identifier. Its key is stored encoded: `quotas.living-room` becomes
+  `_entry.quotas._living_2Droom`. A delta that replaces all of `quotas` also unsets `_entry.quotas`, so that it covers
+  the encoded entries. That extra key is a *marker*, and changes no setting.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property
@@ -29,7 +49,7 @@ from tars_settings.protocol.trust import Writer
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Epoch = Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
 KNOWS_ENTRIES = Raw(b"true")
-"""The only value of a journal's `entries` field that has a meaning (K3)."""
+"""The only meaningful value of a journal's `entries` field. It declares that the writer can see entries (K3)."""
 _PREFIX = ENTRY.encode()
 
 
@@ -46,28 +66,38 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
     for_s: Count = 0
     """The TTL in seconds, or 0 for a permanent delta."""
     time: Count = 0
-    """The time of the push, if it differs from *at* (V2)."""
+    """The time of the push, if it differs from *at*.
+
+    A push cancels a temporary value by repeating it with `at=0, for_s=1`, which has expired on every clock (V2).
+    """
     secret: tuple[str, ...] = ()
     """All secret keys of the scope, changed or not, so that every operator can mask their values."""
     signers: tuple[str, ...] = ()
-    """The names of the writers who signed the push before a takeover (X1), original author first."""
+    """The names of the push's earlier signers, original author first.
+
+    Before a writer is removed, another one copies its deltas that are in effect, and lists the removed one here (X1).
+    """
     after: Count = 0
     """The epoch of the last push that the writer had seen, or 0 if that is `epoch - 1`."""
     order: Count = 0
-    """The sort key across scopes, in milliseconds, or 0 if the timestamp already gives the right order (W8)."""
+    """A time in milliseconds that sorts the push after those to other scopes, or 0 if its timestamp does so (W8)."""
     merged: tuple[Count, ...] = ()
-    """The epochs of the late pushes that the writer had seen (W9)."""
+    """The epochs of the late pushes that the writer had seen.
+
+    A push is late if one with the same or a higher epoch was made without knowing it. It adds 1 to the scope's revision
+    until a delta lists it here (W9).
+    """
     nonce: str = ""
-    """A random string that keeps a compare-and-swap distinct from an identical one on another host (W6)."""
+    """A random string in a compare-and-swap. Two hosts that increment a counter would otherwise sign one delta (W6)."""
     # Older versions skip these fields, so no content of theirs may make the delta invalid. `reasons` parses them.
     rollback: Raw = ABSENT
-    """What the push undoes or restores (W7)."""
+    """`{"undo": N}` if the push undoes the one with epoch N, or `{"to": N}` if it restores the state after it (W7)."""
     rollout: Raw = ABSENT
-    """The part that the push plays in a canary rollout (W7)."""
+    """The canary rollout and the stage that the push starts or ends, if any (W7)."""
 
     @property
     def pushed_at(self) -> int:
-        """The Unix time of the push (V2)."""
+        """The Unix time of the push, also for a cancellation, whose *at* is 0."""
         return self.time or self.at
 
     @cached_property
@@ -77,12 +107,15 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
     @cached_property
     def essential_keys(self) -> tuple[str, ...]:
-        """`keys` without the tombstones that an assignment to an ancestor in this delta makes redundant."""
+        """`keys` without redundant tombstones, such as one for `audio.gain` in a delta that also unsets `audio`."""
         redundant = set(filter(self.omits, self.removed))
         return tuple(key for key in self.keys if key not in redundant) if redundant else self.keys
 
     def omits(self, key: str) -> bool:
-        """Return whether the delta replaces an ancestor of *key* with something that does not contain the key."""
+        """Return whether the delta replaces an ancestor of *key* with something that does not contain the key.
+
+        For example, setting `audio` to `{"rate": 2}` omits `audio.gain`.
+        """
         for upper in keys_above(key)[1:]:
             if upper in self._key_set:
                 value = self.values.get(upper)
@@ -99,7 +132,7 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
 
 Deltas = Mapping[bytes, Delta | None]
-"""Deltas keyed by their JSON. The value is None if this version cannot interpret the delta (J2)."""
+"""Deltas keyed by their JSON. The value is None for a void delta, which readers must not apply (J2)."""
 
 
 class _EpochOnly(Struct):
@@ -109,7 +142,7 @@ class _EpochOnly(Struct):
 
 
 class _FutureDelta(_EpochOnly):
-    """The format that newer versions use for deltas that older ones must not apply."""
+    """The format for deltas that only newer versions may apply. The object in `for_s` makes them void for this one."""
 
     for_s: dict[str, Raw]
 
@@ -119,7 +152,9 @@ class JournalBody(Struct, frozen=True, omit_defaults=True):
 
     scope: str
     trust: Count
+    """The version of the trust document, the fleet's signed list of writers, that the writer held when it signed."""
     complete_since: Count
+    """The epoch from which past states can be reconstructed. The writer may have dropped what was replaced by then."""
     deltas: tuple[Raw, ...]
     entries: Raw = ABSENT
     """`KNOWS_ENTRIES` if the signer can see dict entries. Older versions skip the field, so it may hold anything."""
@@ -141,7 +176,7 @@ class Journal(Struct, frozen=True, dict=True):
 
     @property
     def id(self) -> str:
-        """The id of the journal's line."""
+        """The id of the journal's line, which is a hash of its signed body."""
         return self.line.id
 
     @property
@@ -150,7 +185,7 @@ class Journal(Struct, frozen=True, dict=True):
         return self.line.version == VERSION
 
     def has_lone_surrogate_in(self, text: bytes) -> bool:
-        """Return whether the delta with this JSON is ineffective because it contains a lone surrogate (J2)."""
+        """Return whether the delta with this JSON contains a lone surrogate. Readers do not apply such a delta (J2)."""
         # In a journal that was not marked, the same byte is only invalid UTF-8, which an unknown field may contain.
         return self.has_lone_surrogate and MARK in text
 
@@ -190,7 +225,7 @@ class Journal(Struct, frozen=True, dict=True):
 
     @cached_property
     def repeats_epochs(self) -> bool:
-        """Whether several deltas have the same epoch (J7)."""
+        """Whether several deltas have the same epoch. Hosts that share a writer key can choose the same one (J7)."""
         return len({delta.epoch for delta in self.deltas}) < len(self.deltas)
 
     @cached_property
@@ -209,7 +244,11 @@ class Journal(Struct, frozen=True, dict=True):
         return sealed_size(self.line.text)
 
     def covers(self, other: "Journal") -> bool:
-        """Return whether this journal contains or supersedes every assignment in *other* (J4).
+        """Return whether this journal makes *other* unnecessary.
+
+        For every assignment in *other*, it must assign the same key or an ancestor, at the same or a higher epoch. Only
+        a permanent assignment covers a permanent one (J4). For example, a journal that sets only `a` at epoch 7 covers
+        one that sets only `a` at epoch 5, but not one that sets `b`.
 
         Keys are compared as they are stored, so that peers of all versions keep the same journals.
         """
@@ -246,9 +285,12 @@ def parse_journal(
     older: Iterable[Journal] = (),
     others: Iterable[Writer] = (),
 ) -> Journal | None:
-    """Verify and parse a journal. Return None unless *writer* signed it for this scope (J1).
+    """Verify and parse a journal. Return None if it is invalid.
 
-    Deltas already parsed in the writer's *older* journals are reused for speed. Valid signatures by *others* are kept.
+    *writer* and *scope* are those of the topic. A journal is valid only if that writer signed it for that scope (J1).
+
+    Deltas already parsed in the writer's *older* journals are reused for speed. If *others* have signed the line too,
+    their valid signatures are kept, so that this process relays them.
     """
     signed = line.signed_by([writer.key], "journal", fleet_id, (other.key for other in others))
     if signed is None:
@@ -277,7 +319,8 @@ def _parse_deltas(body: JournalBody, older: Iterable[Journal]) -> Deltas:
         known.update(journal.deltas_by_text)
     deltas: dict[bytes, Delta | None] = {}
     for text in map(bytes, body.deltas):
-        earlier_copy = deltas.pop(text, None)  # The last of several identical deltas counts (J3).
+        # J3: of a journal's deltas with one epoch, the later one wins. A repeated delta thus takes its last position.
+        earlier_copy = deltas.pop(text, None)
         deltas[text] = earlier_copy or known.get(text) or parse_delta(text)
     return deltas
 
@@ -294,7 +337,7 @@ def is_future_delta(text: bytes) -> bool:
 
 
 def parse_delta(data: bytes | Raw) -> Delta | None:
-    """Parse a delta. Return None if this version cannot interpret it (J2)."""
+    """Parse a delta. Return None if it is void: a field is missing or mistyped, or a key invalid or repeated (J2)."""
     text = bytes(data)
     delta = parse_json(data, Delta)
     if delta is None and MARK in text:  # It has no effect, but a later push can supersede it.
@@ -332,13 +375,14 @@ def as_stored(text: bytes, delta: Delta) -> Delta:
 
 
 def stored_keys(text: bytes, delta: Delta) -> list[str]:
-    """Return the keys by which J4 compares a delta: encoded, and including its markers."""
+    """Return a delta's keys as they are stored: encoded, and with its markers. Journals are compared by these (J4)."""
     return list(map(to_journal_key, as_stored(text, delta).keys))
 
 
 def _markers_in(stored: Delta) -> list[str]:
-    """Return the keys of a delta in wire format that exist only for older versions (K2)."""
-    # The marker of a key such as `a.küche` has an escaped name. It is recognised by the key that it accompanies.
+    """Return the markers of a delta in wire format. They only cover older entries, and change no setting (K2)."""
+    # The marker of `a.küche` is `_entry.a._k_C3_BCche`, which looks like an entry. It is recognised by the key that it
+    # accompanies.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
     escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
     return [key for key in stored.keys if is_marker(key) or key in escaped]
@@ -351,7 +395,10 @@ def _with_keys(delta: Delta, convert: Callable[[str], str]) -> Delta:
 
 
 def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, Delta | None]:
-    """Return the deltas of one writer's concurrent journals, followed by *later* ones, in order (J3)."""
+    """Return the deltas of one writer's concurrent journals, followed by *later* ones.
+
+    The journals' deltas come by journal id and then by position. Readers order those with equal epochs that way (J3).
+    """
     ordered = []
     for journal in sorted(journals, key=attrgetter("id")):
         for text, delta in journal.deltas_by_text.items():
@@ -367,9 +414,10 @@ def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, D
 
 
 def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
-    """Return the journals with only the last copy of each delta of a writer. They no longer match their lines.
+    """Return the journals with only the last copy of each delta of a writer.
 
-    Successive journals of a writer repeat every delta that is still in effect.
+    Successive journals of a writer repeat every delta that is still in effect. If one holds the deltas A and B, and the
+    next B and C, the first is returned with only A. Its `line` still contains both.
     """
     result = []
     seen: dict[str, set[bytes]] = {}
@@ -385,8 +433,13 @@ def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
 
 
 def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
-    """Return the journals of one writer and scope that no other covers, regardless of input order (J4, J5)."""
-    # Among duplicates, keep the best-signed line. The format version is unsigned, so any member can alter it.
+    """Return the journals of one writer and scope that a reader keeps, regardless of input order.
+
+    A covered journal is discarded. Of two that cover each other, the one with the higher id stays (J4). Of the rest,
+    the 16 with the highest epochs stay, or fewer if they do not fit in one message (J5).
+    """
+    # Copies of a line can differ in their signatures, so sort them to let every reader keep the same copy. They can
+    # also differ in the format version, which is unsigned: a copy with an altered one must not displace the original.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
     kept = []

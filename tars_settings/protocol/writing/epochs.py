@@ -1,10 +1,16 @@
 """Epochs: the revision numbers of pushes (PROTOCOL rule W1).
 
-An epoch is the fleet's age in seconds, plus the scope's lead. The later of two pushes therefore wins even if its writer
-never saw the earlier one, as after a power loss, a restore from an old backup or a network partition.
+A push goes to one *scope*, such as a service or one of its groups. Its *writer*, the operator who signs it, stores it
+as a *delta* in a *journal*: the list of that writer's pushes to the scope. If two pushes set the same key in a scope,
+the one with the higher epoch wins.
 
-A scope gains a lead when a push is numbered ahead of the fleet's age, for example by a wrong clock. Later pushes must
-exceed that epoch, so they keep the lead and count on from there.
+An epoch is normally the fleet's age in seconds, not counting its first ten minutes. The later of two pushes therefore
+wins even if its writer never saw the earlier one, as after a power loss, a restore from an old backup or a network
+partition.
+
+A scope gains a *lead* when a push is numbered ahead of that age, for example by a wrong clock. Later pushes must exceed
+that epoch, so they keep the lead and count on from there. Suppose that the age is 1,000, but a push from 100 seconds
+ago has epoch 5,000. A new push then gets 5,100.
 """
 
 from collections.abc import Collection, Iterable
@@ -19,13 +25,16 @@ from tars_settings.protocol.trust import TrustDocument
 FREE_EPOCHS = 2**52
 """Up to this value, writers may choose epochs freely, for example from a microsecond timestamp."""
 MAX_EPOCH_GAP = 2**20
-"""An upper bound on the concurrent pushes to one scope."""
+"""Above `FREE_EPOCHS`, the largest accepted step between epochs. It far exceeds the concurrent pushes to one scope."""
 UNSEEN_PUSHES = 2
-"""The epochs to skip if the broker had lost the scope: other writers may have pushed twice in the last second."""
+"""The epochs to skip if the broker had lost a scope's journals: others may have pushed twice in the last second."""
 FIRST_RELEASE_EPOCHS = 2**32
 """Operators on 0.1.0 cannot exceed an epoch that is more than this above zero and above all other writers' epochs."""
 LONG_STEP_EPOCHS = 3 * 2**30
-"""About 102 years in seconds. Only short steps pass this epoch, which reserves the rest for operators on 0.1.0."""
+"""About 102 years in seconds. From here to `FIRST_RELEASE_EPOCHS`, a push advances by at most `SHORT_STEP_S`.
+
+A clock that is set to the year 9999 thus does not lock out operators on 0.1.0.
+"""
 SHORT_STEP_S = 2**25
 """About a year."""
 JITTER_S = 15
@@ -39,7 +48,8 @@ NEW_FLEET_S = 600
 def last_epoch(journals: Collection[Journal]) -> int:
     """Return the highest epoch in a scope, or 0.
 
-    Above 2^52, an epoch far beyond all lower ones is ignored, so that a malicious writer cannot exhaust the range.
+    Above 2^52, an epoch far beyond all lower ones is ignored. Otherwise a malicious writer could push with the largest
+    valid epoch, 2^53 - 1, and leave no higher one for the next push.
     """
     epochs: set[int] = set()
     for journal in journals:
@@ -60,10 +70,13 @@ def next_epoch(
     now_unix_s: int = 0,
     trust: TrustDocument | None = None,
 ) -> int:
-    """Return the epoch for a new push: the time on the scope's clock, but at least the highest epoch plus 1.
+    """Return the epoch for a new push: the fleet's age plus the scope's lead, but at least the highest epoch plus 1.
 
-    If this writer has set one of *keys* at an epoch that `last_epoch` ignores, the push reuses that epoch, and the
-    order within the journal breaks the tie.
+    *journals* are those of the scope, and *keys* are the pushed keys. *trust* is the fleet's signed list of writers,
+    which also says when the fleet was created.
+
+    Suppose that this writer has set one of *keys* at an epoch so high that `last_epoch` ignores it. A normal epoch
+    would lose against that one, so the push reuses it, and wins by coming later in the journal.
     """
     highest = last_epoch(journals)
     pushed = KeySet(keys)
@@ -84,7 +97,8 @@ def next_epoch(
 def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: TrustDocument | None) -> int:
     """Return the highest epoch that counting seconds reaches, from the fleet's creation or from any of the pushes.
 
-    The latest push alone is not enough: an earlier version or a slow clock may have given it too low an epoch.
+    Counting from a push gives its epoch plus the seconds since it was made. The latest push alone is not enough: an
+    earlier version of this library or a slow clock may have given it too low an epoch.
     """
     limit = max(LONG_STEP_EPOCHS, highest + SHORT_STEP_S) if highest <= FIRST_RELEASE_EPOCHS else MAX_INTEGER
     latest_unix_s = now_unix_s + WRONG_CLOCK_S
@@ -100,7 +114,8 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
     age_s = now_unix_s - start_unix_s
     count = age_s if age_s <= limit else 0
     for delta in sorted(deltas, key=attrgetter("epoch", "pushed_at")):
-        # A takeover can give a push a new epoch, but keeps its timestamp (X1).
+        # X1: before a writer is removed, another writer copies its pushes, and names it in `signers`. Such a copy keeps
+        # its timestamp but can get a new epoch, so the two need not belong together.
         is_timestamp_reliable = not delta.signers and earliest_unix_s <= delta.pushed_at <= latest_unix_s
         if is_timestamp_reliable:
             elapsed_s = now_unix_s - delta.pushed_at
@@ -117,12 +132,19 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
 
 
 def order_of(unix_s: int, order: int) -> int:
-    """Return the sort key of a push across scopes, from its timestamp and its `order` field (W8)."""
+    """Return the sort key of a push across scopes: its `order` field, or else its timestamp in milliseconds (W8).
+
+    Epochs of different scopes cannot be compared. Yet if `low=8` for a service and `high=5` for one of its groups are
+    invalid together, a worker has to know which push is newer, because it rejects that one.
+    """
     return order or 1000 * unix_s
 
 
 def next_order(store: JournalStore, scope: str, unix_s: int) -> int:
-    """Return the `order` that sorts a new push after all known pushes that can reach the same workers (W8)."""
+    """Return the `order` field for a new push, or 0 if its timestamp is enough.
+
+    A new push must sort after all known pushes to the other scopes that can reach the same workers (W8).
+    """
     others = store.scopes - {scope}
     related = [other for other in others if ALL in (other, scope) or service_of(other) == service_of(scope)]
     return order_after(latest_order(store, related), unix_s)
