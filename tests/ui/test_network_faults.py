@@ -1,7 +1,7 @@
 """The page says what is true when requests and responses are slow or lost."""
 
 import pytest
-from playwright.sync_api import Page, Request, expect
+from playwright.sync_api import Page, Request, Route, expect
 
 from tars_settings import Fleet
 from tests.support.waiting import wait_until
@@ -16,6 +16,12 @@ FAULTS = {
     "the request arrives twice": lambda route: (route.fetch(), route.continue_()),
 }
 """What happens to a request when a phone changes its network."""
+SET_HIDDEN = """(isHidden) => {
+  Object.defineProperty(document, "hidden", { configurable: true, value: isHidden });
+  document.dispatchEvent(new Event("visibilitychange", { bubbles: true }));
+}"""
+"""A headless browser never hides a tab."""
+NO_BROKER = {"error": "cannot connect to mqtt://nas"}
 
 
 def test_a_failed_push_keeps_its_reason_and_duration(page: Page, ben: Fleet) -> None:
@@ -103,3 +109,51 @@ def test_the_message_about_a_lost_server_ends_with_the_next_answer(
     wait_for_requests(page, held)
     held[0].abort()
     expect(page.get_by_role("alert")).to_have_count(0)
+
+
+@pytest.mark.parametrize("has_other_error", [False, True])
+def test_a_tab_that_returns_to_a_silent_server_stops_calling_workers_healthy(
+    own_page: Page, has_other_error: bool
+) -> None:
+    page, held = own_page, []
+    expect(page.get_by_label("Health")).to_contain_text("3 healthy")
+    page.clock.install()
+    page.evaluate(SET_HIDDEN, True)
+    if has_other_error:
+        page.route("**/api/settings", lambda route: route.fulfill(status=403, json={"error": "not allowed"}))
+        page.get_by_label("Search", exact=True).fill("gain")
+        expect(page.get_by_role("alert")).to_contain_text("not allowed")
+    page.route("**/api/state*", lambda route: held.append(route))
+    page.evaluate(SET_HIDDEN, False)
+    wait_for_requests(page, held)
+    page.clock.run_for(11_000)
+    expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server")
+    expect(page.get_by_label("Health")).to_have_count(0)
+
+
+def test_a_new_page_waits_for_a_server_that_is_still_trying_its_broker(new_tab: OpenPage, address: str) -> None:
+    page = new_tab()
+    held: list[Route] = []
+    page.clock.install()
+    page.route("**/api/state*", lambda route: held.append(route))
+    page.goto(address)
+    wait_for_requests(page, held)
+    page.clock.run_for(30_000)
+    held[0].fulfill(status=503, json=NO_BROKER)
+    expect(page.get_by_role("alert")).to_contain_text(NO_BROKER["error"])
+
+
+def test_health_is_unknown_while_a_restarted_server_has_no_broker(own_page: Page) -> None:
+    page, held = own_page, []
+    expect(page.get_by_label("Health")).to_contain_text("3 healthy")
+    page.clock.install()
+    page.route("**/api/state*", lambda route: held.append(route))
+    page.evaluate("dispatchEvent(new Event('refresh'))")
+    wait_for_requests(page, held)
+    held[0].fulfill(status=503, json=NO_BROKER)
+    expect(page.get_by_role("alert")).to_contain_text(NO_BROKER["error"])
+    expect(page.get_by_label("Health")).to_have_count(0)
+
+    wait_for_requests(page, held, 2)
+    page.clock.run_for(30_000)  # The server tries its broker again.
+    expect(page.get_by_role("alert")).to_contain_text(NO_BROKER["error"])
