@@ -378,3 +378,17 @@ def test_a_crash_has_its_time_and_no_offer_to_undo_the_fix(tars_fleet):
     tars_fleet.roll_back("gateway")
     [problem] = home(tars_fleet).worker_problems.listed
     assert (problem.changes, problem.exited_at) == ([], tars_fleet.workers()[0].status.at)
+
+
+def test_a_default_that_differs_late_in_a_long_dict_has_a_column(lamps: InMemoryFleet) -> None:
+    features = {f"feature_{number}": True for number in range(30)}
+
+    class Old(Settings, service="lamp"):
+        flags: dict[str, bool] = features | {"zoom": False}
+
+    class New(Settings, service="lamp"):
+        flags: dict[str, bool] = features | {"zoom": True}
+
+    lamps.join(Old, instance="a")
+    lamps.join(New, instance="b")
+    assert column_names(lamps) == ["flags.zoom"]
