@@ -13,7 +13,7 @@ from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.views.page_state import check_text, describe_page
 from tests.support.web import serve_app
-from tests.ui.actions import SCREENS, assert_accessible, control, push, push_button, row, set_screen
+from tests.ui.actions import SCREENS, assert_accessible, control, push, push_button, row, set_screen, wait_for_requests
 
 FLAGS = {"checkout": False, "search": True, "v1.2": False}
 
@@ -99,6 +99,27 @@ def test_the_search_finds_a_flag_that_only_a_group_has(page: Page, fleet: InMemo
     expect(page.locator(".settings .name")).to_have_text(["flags", "pilot"])
 
 
+def test_a_slash_leads_from_a_switch_to_the_search(page: Page) -> None:
+    control(page, "flags.search").press("/")
+    expect(page.get_by_role("searchbox")).to_be_focused()
+
+
+def test_a_rejected_entry_is_marked_with_the_value_that_the_worker_keeps(
+    page: Page, fleet: InMemoryFleet, live: Live[SttSettings]
+) -> None:
+    fleet.push("stt-worker", {"limits.pro": "many"}, force=True)
+    assert live.current.limits["pro"] == 2
+    expect(row(page, "limits.pro").locator(".chip")).to_have_text(["hall rejects it and keeps 2"])
+    page.get_by_label("Show", exact=True).select_option("With problems")
+    expect(page.locator(".settings .name")).to_have_text(["limits", "pro"])
+
+
+def test_a_rejected_new_entry_has_no_kept_value(page: Page, fleet: InMemoryFleet, live: Live[SttSettings]) -> None:
+    fleet.push("stt-worker", {"limits.gold": "many"}, force=True)
+    assert "gold" not in live.current.limits
+    expect(row(page, "limits.gold").locator(".chip")).to_have_text(["hall rejects it"])
+
+
 def test_the_button_beside_a_switched_flag_undoes_the_switch(page: Page) -> None:
     control(page, "flags.search").uncheck()
     button = row(page, "flags.search").locator(".links button")
@@ -175,6 +196,19 @@ def test_an_untyped_entry_keeps_its_kind_of_value(page: Page, live: Live[SttSett
     push_and_wait(page)
     assert live.current.options == {"retries": big, "version": "2", "debug": True, "ratio": 0.5, "name": "ann"}
     expect(page.get_by_role("form")).to_have_count(0)
+
+
+def test_an_untyped_entry_cannot_be_pushed_beside_the_preview_of_an_earlier_edit(page: Page) -> None:
+    held: list[Route] = []
+    control(page, "options.retries").fill("5")
+    expect(push_button(page)).to_be_enabled()
+    page.route("**/api/preview", lambda route: held.append(route), times=1)
+    control(page, "options.retries").fill("500")
+    wait_for_requests(page, held)
+    expect(push_button(page)).to_be_disabled()
+    held[0].continue_()
+    expect(push_button(page)).to_be_enabled()
+    expect(page.locator(".plan")).to_contain_text("500")
 
 
 def test_a_null_entry_is_not_taken_for_an_absent_one(page: Page, fleet: InMemoryFleet) -> None:
