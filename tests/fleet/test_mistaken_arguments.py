@@ -60,7 +60,6 @@ READS = [
     ("try_signing", (APP, {}, "audio.gain"), ("app", {}, ["audio.gain"])),
     ("follow", ("app@berlin",), (["app@berlin"],)),
     ("follow_push", (APP, 1), ("app", 1)),
-    ("ask_worker", ("app@attic", "rate"), ("app@attic", ["rate"])),
     ("environment", (ATTIC, "berlin"), ("attic", ["berlin"])),
 ]
 
@@ -109,8 +108,7 @@ OWN_TESTS = {"ask", "join", "snapshot", "add", "remove", "revoke", "find_lost", 
 """The methods that a test below calls."""
 INTERNAL = {
     *("application_of", "classes_of", "list_overrides", "read_rollouts", "report", "scope_usage", "workers_by_view"),
-    *("is_worth_repeating", "with_current_names", "find_gone_workers", "focused", "make_plan", "publish_plan"),
-    *("query_worker", "require_snapshot", "snapshot_to_save", "ask_for_release", "require_signable"),
+    *("is_worth_repeating", "with_current_names"),
 }
 """The methods that only the package calls."""
 WITHOUT_NAMES = {"advance", "wait_for_news", "wait_for_news_async", "is_old_key_signed", "find_users"}

@@ -59,10 +59,10 @@ def test_only_a_writer_can_ask_online_workers_for_their_local_values(
     monkeypatch.setenv("API_RATE", "7")
     tars_fleet.join(ApiSettings, instance="cellar").close()
     tars_fleet.join(ApiSettings, instance="attic")
-    answers = tars_fleet.ask_for_release(tars_fleet.workers(), ["API_RATE"])
+    answers = tars_fleet._ask_for_release(tars_fleet.workers(), ["API_RATE"])
     assert {name: [it.key for it in answer.local or ()] for name, answer in answers.items()} == {"api@attic": ["rate"]}
     with other_host(tars_fleet, "reader", writer_key=None) as reader:
-        assert reader.ask_for_release(reader.workers(), ["API_RATE"]) == {}
+        assert reader._ask_for_release(reader.workers(), ["API_RATE"]) == {}
 
 
 @pytest.mark.parametrize(

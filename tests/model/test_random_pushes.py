@@ -91,7 +91,7 @@ def test_answers_are_true_after_random_pushes(seed: int) -> None:
             exceptions = {note.worker for note in result.notes if note.kind != "restart"}
             for name, live in lives.items():
                 used = live.current.model_dump(mode="json")
-                settings = masked_settings(fleet.snapshot(), f"app@{name}", in_use=fleet.ask_worker(f"app@{name}"))
+                settings = masked_settings(fleet.snapshot(), f"app@{name}", in_use=fleet._ask_worker(f"app@{name}"))
                 shown = {setting.info.key: setting.value for setting in settings}
                 assert {key: look_up(used, key) for key in shown} == shown, f"{case}: {name}"
                 if f"app@{name}" in members:  # It uses the push, or there is a reason.

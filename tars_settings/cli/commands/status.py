@@ -148,11 +148,11 @@ def _format_workers(
 
 def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Forgotten]:
     """Return a snapshot of the part of the fleet around *focus*, the problems of that part, and what was removed."""
-    with tars_settings.Fleet().focused(focus) as fleet:
+    with tars_settings.Fleet()._focused(focus) as fleet:
         if not forget:
-            return fleet.require_snapshot(service), list(fleet.problems), Forgotten()
+            return fleet._require_snapshot(service), list(fleet.problems), Forgotten()
         if service not in map(service_of, fleet.keys.missing_workers()):  # The broker may have lost a whole service.
-            fleet.require_snapshot(service)
+            fleet._require_snapshot(service)
         removal = _forget(fleet, service)
         return fleet.snapshot(), [*fleet.problems, *removal.problems], removal
 
@@ -175,7 +175,7 @@ def _suggest_doctor(advice: list[Advice]) -> list[Advice]:
 
 def _forget(fleet: Fleet, service: str) -> Forgotten:
     """Remove the workers that are gone, and describe the outcome as the broker shows it afterwards."""
-    verdicts = fleet.find_gone_workers(service)
+    verdicts = fleet._find_gone_workers(service)
     unconfirmed = fleet._forget(worker for worker, verdict in verdicts.items() if verdict.is_removed)
     listed = {worker.name: worker for worker in fleet.snapshot().workers(service)}
     names = defaultdict[Verdict, list[str]](list)

@@ -39,7 +39,7 @@ def unset(
     reject_values(service, keys)
     if bool(keys) == all_:
         raise UsageError("expected either KEY arguments or --all")
-    with tars_settings.Fleet().focused(service) as fleet:
+    with tars_settings.Fleet()._focused(service) as fleet:
         snapshot = fleet.snapshot(service)
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
         keys = current if all_ else list(snapshot.find_keys(service, keys).values())
@@ -51,7 +51,7 @@ def unset(
             return
         plan = plan_changes(fleet, service, Changes({}, keys, reason, for_s), force=force)
         if not _removes_any(snapshot, plan, current):
-            fleet.require_signable(plan)
+            fleet._require_signable(plan)
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys)}."])
             return
         if dry_run:

@@ -69,7 +69,7 @@ def _whole_values(
 ) -> list[dict[str, Any]]:
     """Return the current and new value of each key, with secrets masked."""
     scope, changes = plan.scope, with_current_names(snapshot, plan)
-    settings = masked_settings(snapshot, scope, *changes.keys, in_use=fleet.ask_worker(scope, changes.keys))
+    settings = masked_settings(snapshot, scope, *changes.keys, in_use=fleet._ask_worker(scope, changes.keys))
     current = {setting.info.key: setting.value for setting in settings}
     new = after.mask(scope, changes.values)
     described = []

@@ -135,7 +135,7 @@ def test_a_worker_with_an_old_class_shows_no_secret_of_the_fleet(ann: Person, jo
             texts += [ann.type(*command), ann.type(*command, "--json")]
         ann.type("edit", worker)
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
-        in_use = fleet.ask_worker("door@cellar")
+        in_use = fleet._ask_worker("door@cellar")
         texts += [str(list_settings(fleet.snapshot(), "door@cellar", in_use)), file.read_text()]
     assert [text for text in texts if "sesame" in text or "4711" in text] == []
     assert "door@attic sets code to **********, lock to 2 in its environment" in texts[0]

@@ -30,7 +30,7 @@ def ask(fleet, *keys):
 
 
 def local_inputs(fleet, *variables):
-    local = fleet.ask_for_release(fleet.workers(), variables)["app@test"].local
+    local = fleet._ask_for_release(fleet.workers(), variables)["app@test"].local
     return {(it.source, it.key, it.variable): it.value for it in local}
 
 
