@@ -6,7 +6,7 @@ import time
 from typing import Any
 from unittest.mock import patch
 
-from tars_settings.fleet.credentials import load_operator_config, load_root_key
+from tars_settings.fleet.credentials.credentials import load_operator_config, load_root_key
 from tars_settings.protocol.crypto import Cipher, Signer
 from tars_settings.protocol.names import Topics
 from tests.compatibility.released_fleet import ReleasedFleet

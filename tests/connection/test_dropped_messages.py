@@ -13,7 +13,7 @@ from tars_settings import BrokerError
 from tars_settings.config import DEFAULT_TOPIC_PREFIX
 from tars_settings.connection.mqtt import Connection
 from tars_settings.fleet import session
-from tars_settings.fleet.operator_client import OperatorClient
+from tars_settings.fleet.observer.operator_client import OperatorClient
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, TIMEOUT_S
 from tars_settings.protocol.gossip.catchup_timer import RETRY_INTERVAL_S

@@ -5,7 +5,7 @@ import pytest
 from tars_settings import join
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
-from tars_settings.fleet.stale_statuses import MAX_SILENCE_S
+from tars_settings.fleet.observer.stale_statuses import MAX_SILENCE_S
 from tars_settings.protocol import status
 from tars_settings.protocol.events import Received
 from tests.support.pods import App, list_alarms

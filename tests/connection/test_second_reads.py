@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from tars_settings import Status
-from tars_settings.fleet import operator_client
+from tars_settings.fleet.observer import operator_client
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.status import encode_status
 from tests.connection.sites import JOBS, RATES, answer, open_fleet, open_site

@@ -19,7 +19,7 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.servers import TransientError, connect_to_any, has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, ConfigurationError, LoginRefusedError
-from tars_settings.fleet.credentials import without_credentials
+from tars_settings.fleet.credentials.credentials import without_credentials
 from tars_settings.live import fetch as fetch_module
 from tars_settings.mask import MASK, mask_passwords
 from tars_settings.testing.clock import FakeClock

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tars_settings.fleet.operator_client import OperatorClient
+from tars_settings.fleet.observer.operator_client import OperatorClient
 from tests.cli.conftest import _short_waits, ann, broker, change, join, workers
 
 __all__ = ["_short_waits", "ann", "broker", "change", "join", "workers"]

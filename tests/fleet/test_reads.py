@@ -3,7 +3,7 @@
 import pytest
 
 from tars_settings import Fleet, PushError, Settings
-from tars_settings.fleet.observer import describe_clock_skew
+from tars_settings.fleet.observer.observer import describe_clock_skew
 from tars_settings.mask import MASK
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, new_signer, other_host

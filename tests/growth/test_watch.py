@@ -12,8 +12,8 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from tars_settings.cli.commands.watch import watch
+from tars_settings.fleet.observer.stale_statuses import MAX_SILENCE_S
 from tars_settings.fleet.snapshot import FleetSnapshot
-from tars_settings.fleet.stale_statuses import MAX_SILENCE_S
 from tars_settings.protocol.events import Publish
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.testing import InMemoryFleet

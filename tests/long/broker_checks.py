@@ -24,7 +24,7 @@ from tars_settings.config import ENVIRONMENT_FILE
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.create import create_fleet
-from tars_settings.fleet.credentials import ROOT_KEY_FILE
+from tars_settings.fleet.credentials.credentials import ROOT_KEY_FILE
 from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import Subscribed

@@ -24,7 +24,7 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import read_retained, write_retained
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.fleet.admin.create import create_fleet
-from tars_settings.fleet.credentials import MESSAGES_FILE
+from tars_settings.fleet.credentials.credentials import MESSAGES_FILE
 from tars_settings.protocol.events import Publish, Received, Subscribed
 from tars_settings.protocol.names import Topics
 from tars_settings.storage.replica import Replica

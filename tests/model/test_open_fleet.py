@@ -17,7 +17,7 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import ConfigurationError, Fleet, FleetConfig, FleetKey, join
-from tars_settings.fleet.credentials import save_operator_config
+from tars_settings.fleet.credentials.credentials import save_operator_config
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, new_signer, other_host, owned_fleet

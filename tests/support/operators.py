@@ -3,7 +3,7 @@
 import threading
 
 from tars_settings import Fleet
-from tars_settings.fleet.observer import Departure, Observer
+from tars_settings.fleet.observer.observer import Departure, Observer
 from tars_settings.fleet.push.preflight import PreflightResult
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.protocol.events import CatchUpRequested, TimerElapsed

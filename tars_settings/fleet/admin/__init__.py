@@ -5,7 +5,7 @@ from tars_settings.fleet.admin.create import NewFleet, create_fleet
 from tars_settings.fleet.admin.forget import Verdict
 from tars_settings.fleet.admin.keys import Keys
 from tars_settings.fleet.admin.revocation import Replacement, find_lost, find_replacement
-from tars_settings.fleet.credentials import (
+from tars_settings.fleet.credentials.credentials import (
     MESSAGES_FILE,
     ROOT_KEY_FILE,
     load_operator_config,

@@ -7,7 +7,7 @@ all the same publishes its status again (H9).
 
 from enum import Enum, auto
 
-from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.observer.observer import Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.queries import can_receive_responses, find_unresponsive
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

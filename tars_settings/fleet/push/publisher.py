@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from tars_settings.config import FleetConfig
 from tars_settings.errors import BrokerError, StorageError
-from tars_settings.fleet.observer import Observer, Recording
+from tars_settings.fleet.observer.observer import Observer, Recording
 from tars_settings.fleet.push.compare_and_swap import check_expected, check_seen
 from tars_settings.fleet.push.pending import PendingPush
 from tars_settings.fleet.push.result import PushResult

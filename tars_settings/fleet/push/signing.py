@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.operator_client import OperatorClient
+from tars_settings.fleet.observer.observer import Observer
+from tars_settings.fleet.observer.operator_client import OperatorClient
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.credentials.credentials import login_name
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.history.unfinished import find_open
 from tars_settings.fleet.pipeline import PushPipeline

@@ -10,7 +10,7 @@ from itertools import chain
 from msgspec.structs import replace
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.observer.observer import Observer
 from tars_settings.fleet.queries import MAX_ASKED, accepts_queries, can_receive_responses
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker, format_worker

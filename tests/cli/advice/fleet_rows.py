@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 
 from tars_settings.connection import client
-from tars_settings.fleet import observer
+from tars_settings.fleet.observer import observer
 from tars_settings.protocol.gossip import repair
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.status import Status

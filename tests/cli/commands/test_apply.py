@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tars_settings.fleet.operator_client import OperatorClient
+from tars_settings.fleet.observer.operator_client import OperatorClient
 from tests.support.command_line import OldSttSettings, Person, SttSettings
 
 Join = Callable[..., Any]

@@ -77,7 +77,7 @@ def test_a_deletion_that_the_broker_drops_is_not_called_a_removal(
 ) -> None:
     invent_worker(ann.fleet, broker, "attic", Status("offline"))
     monkeypatch.setattr("tars_settings.connection.mqtt.Connection.publish", lambda *_, **__: None)
-    monkeypatch.setattr("tars_settings.fleet.batch.RETRY_DELAYS_S", ())
+    monkeypatch.setattr("tars_settings.fleet.observer.batch.RETRY_DELAYS_S", ())
     result = ann.read("status", "--forget", exit_code=1)
     assert result["forgotten"] == []
     assert "still has the status of stt-worker@attic" in result["problems"][0]

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from pydantic import AliasChoices, Field, SecretStr, ValidationError
 
 from tars_settings import Fleet, PushResult, Settings, fetch, join
-from tars_settings.fleet import observer
+from tars_settings.fleet.observer import observer
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto

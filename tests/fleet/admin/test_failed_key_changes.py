@@ -8,9 +8,9 @@ import pytest
 
 from tars_settings import Signer
 from tars_settings.connection.mqtt import Connection
-from tars_settings.fleet import batch
 from tars_settings.fleet.admin import keys
-from tars_settings.fleet.operator_client import OperatorClient
+from tars_settings.fleet.observer import batch
+from tars_settings.fleet.observer.operator_client import OperatorClient
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import clock_on
 from tests.support.command_line import Person

@@ -20,7 +20,7 @@ import pytest
 
 from tars_settings import Fleet, Live, PushResult, Settings, join
 from tars_settings.errors import BrokerError, PushError
-from tars_settings.fleet.operator_client import OperatorClient
+from tars_settings.fleet.observer.operator_client import OperatorClient
 from tars_settings.fleet.push import pending as push
 from tars_settings.fleet.push import publisher
 from tars_settings.limits import MAX_JOURNAL_BYTES

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tars_settings.fleet.observer import Departure
+from tars_settings.fleet.observer.observer import Departure
 from tars_settings.fleet.rollout.monitor import Monitor
 from tars_settings.fleet.snapshot import Worker
 from tars_settings.protocol.status import Status

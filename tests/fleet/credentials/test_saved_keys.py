@@ -8,7 +8,7 @@ import pytest
 
 from tars_settings import ConfigurationError, Fleet, FleetConfig, FleetKey, Status
 from tars_settings.config import read_dotenv_files, resolve_config
-from tars_settings.fleet.credentials import save_operator_config
+from tars_settings.fleet.credentials.credentials import save_operator_config
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import colleague, new_signer, other_host, owned_fleet, report
 from tests.support.waiting import wait_until

@@ -14,13 +14,12 @@ from tars_settings.connection.client import MAX_WAIT_S
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.errors import NotOpenError
 from tars_settings.fleet.history.known_pushes import Journals, LocalHistory
-from tars_settings.fleet.operator_client import OperatorClient
-from tars_settings.fleet.pod_expiry import PodExpiry
+from tars_settings.fleet.observer.operator_client import OperatorClient
+from tars_settings.fleet.observer.pod_expiry import PodExpiry
+from tars_settings.fleet.observer.stale_statuses import MAX_SILENCE_S, StatusAges
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
-from tars_settings.fleet.snapshot.workers import is_pod
-from tars_settings.fleet.stale_statuses import MAX_SILENCE_S, StatusAges
+from tars_settings.fleet.snapshot.workers import Worker, is_pod
 from tars_settings.protocol.crypto import ReplyKey
 from tars_settings.protocol.events import CatchUpRequested, Connected, Event, Publish, Received, ScopesAdded, Written
 from tars_settings.protocol.names import ALL, service_of

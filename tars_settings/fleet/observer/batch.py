@@ -10,7 +10,7 @@ broker returns counts, and whatever it has not returned is written again.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
-from tars_settings.fleet.operator_client import Batch, OperatorClient
+from tars_settings.fleet.observer.operator_client import Batch, OperatorClient
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.gossip.catchup import lacks_lines
 from tars_settings.protocol.signed_lines import SignedLine, join_lines

@@ -7,7 +7,8 @@ import pytest
 
 from tars_settings.cli import app
 from tars_settings.connection.mqtt import Connection
-from tars_settings.fleet import batch, session
+from tars_settings.fleet import session
+from tars_settings.fleet.observer import batch
 from tars_settings.progress import use_display
 from tars_settings.protocol.gossip import repair
 from tests.connection.sites import open_fleet

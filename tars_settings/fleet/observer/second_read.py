@@ -4,7 +4,7 @@ Both checks read again. A message that only one of the reads returns, and that n
 dropped from the other. Neither check notices a broker that drops the same statuses each time.
 """
 
-from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.observer.observer import Observer
 
 TIMEOUT_S = 10.0
 MAX_UNREPLICATED = 10

@@ -19,7 +19,7 @@ from tars_settings.config import (
     resolve_config,
 )
 from tars_settings.errors import ConfigurationError, StorageError
-from tars_settings.fleet.credentials import save_operator_config
+from tars_settings.fleet.credentials.credentials import save_operator_config
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.problems import KEY_ROTATED
 from tars_settings.protocol.trust import Trust

@@ -139,7 +139,7 @@ def test_silence_is_no_departure_but_the_restart_after_it_is(fleet: InMemoryFlee
 
 def test_departures_are_kept_for_a_day(fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = FakeClock(stopped_at=1)
-    monkeypatch.setattr("tars_settings.fleet.observer.time", clock)
+    monkeypatch.setattr("tars_settings.fleet.observer.observer.time", clock)
     for run in "abcde":
         report(fleet, now(fleet), run=run)
         clock.advance(10 * 60 * MINUTE_S)

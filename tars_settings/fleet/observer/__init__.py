@@ -1,0 +1,7 @@
+"""An operator's connection to the broker, and what it has observed of the workers.
+
+- `operator_client`: reading and writing. `batch`: many writes at once. `second_read`: noticing dropped messages.
+- `observer`: the workers' reports, which `stale_statuses` and `pod_expiry` age.
+"""
+
+from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
