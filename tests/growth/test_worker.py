@@ -8,7 +8,7 @@ import pytest
 from pydantic import BaseModel, Field, create_model, field_validator, model_validator
 
 from tars_settings import Settings
-from tars_settings.live.in_place import update_instance
+from tars_settings.live.binding.in_place import update_instance
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.settings.model import read_local_values
 from tests.growth.lines import assert_linear

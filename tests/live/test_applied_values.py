@@ -7,7 +7,7 @@ import pytest
 from pydantic import BaseModel, Field, PrivateAttr, model_validator
 
 from tars_settings import Settings, join
-from tars_settings.live import in_place
+from tars_settings.live.binding import in_place
 from tars_settings.testing import override
 
 

@@ -15,7 +15,7 @@ from pydantic import AliasPath, BaseModel, Field, SecretStr, model_validator
 
 from tars_settings import Change, Fleet, Settings, join
 from tars_settings.errors import FrozenSettingsError
-from tars_settings.live import binding
+from tars_settings.live.binding import binding
 from tars_settings.live.live import Live
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet

@@ -11,8 +11,8 @@ import pytest
 
 from tars_settings import Live
 from tars_settings.connection.fork import clients
-from tars_settings.live import empty_start, fetch_handover
 from tars_settings.live.reports import query_responder
+from tars_settings.live.start import empty_start, fetch_handover
 from tars_settings.live.work import shared_counts
 from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol.crypto import Cipher

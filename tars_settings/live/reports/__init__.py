@@ -4,4 +4,5 @@
 - `status_readback`: checking that the broker still holds the worker's status, and detecting a name clash.
 - `query_responder`: responding to queries, including pre-flight validation.
 - `inputs_for_check`: the local values that a query for `check` receives.
+- `startup_reads`: the settings that a response names as read only at startup.
 """

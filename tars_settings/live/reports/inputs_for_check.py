@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from pydantic_settings import DotEnvSettingsSource
 
 from tars_settings.config import PREFIX
-from tars_settings.live.binding import Binding
+from tars_settings.live.binding.binding import Binding
 from tars_settings.protocol.query import LocalInput
 from tars_settings.settings.fields import (
     fields_of,

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
-from tars_settings.live.binding import Binding
+from tars_settings.live.binding.binding import Binding
 from tars_settings.live.joined_classes import JoinedClasses
 from tars_settings.live.process.local_process import LocalProcess
 from tars_settings.protocol.status import Refusal, Shadow, Status, truncate_strings

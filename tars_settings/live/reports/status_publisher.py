@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
-from tars_settings.live.binding import Binding
+from tars_settings.live.binding.binding import Binding
 from tars_settings.live.reports.status_readback import Found, SchemaUploads, StatusReadBack
 from tars_settings.logs import GuardedLogger
 from tars_settings.protocol.events import Connected, Event, Now, Publish, PublishDenied, Received

@@ -72,7 +72,7 @@ def test_unreadable_messages_are_counted_in_powers_of_two_and_each_step_is_logge
 
 
 def test_a_worker_reports_a_class_whose_schema_cannot_be_built(tars_fleet, monkeypatch):
-    monkeypatch.setattr("tars_settings.live.binding.encode_schema", Mock(side_effect=RecursionError))
+    monkeypatch.setattr("tars_settings.live.binding.binding.encode_schema", Mock(side_effect=RecursionError))
     live = tars_fleet.join(App)
     tars_fleet.push("app", {"rate": 2}, force=True)
     [problem] = live.status.problems

@@ -8,7 +8,7 @@ from queue import Queue
 import pytest
 
 from tars_settings import Change, Fleet, Settings
-from tars_settings.live import callback as callback_module
+from tars_settings.live.callbacks import callback as callback_module
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until
 

@@ -13,7 +13,7 @@ import pytest
 from pydantic import SecretStr
 
 from tars_settings import Change, Live, Settings, join
-from tars_settings.live import callback as callback_module
+from tars_settings.live.callbacks import callback as callback_module
 from tars_settings.testing import InMemoryFleet, override
 from tests.support.processes import run_in_child
 from tests.support.waiting import wait_until
@@ -267,7 +267,7 @@ def test_a_process_that_exits_with_a_queued_call_prints_nothing() -> None:
     program = """
 import asyncio, threading
 from tars_settings import Settings, join
-from tars_settings.live import callback
+from tars_settings.live.callbacks import callback
 from tars_settings.testing import InMemoryFleet
 
 class Api(Settings, service="api"):

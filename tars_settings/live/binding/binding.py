@@ -11,10 +11,10 @@ from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import TarsSettingsError
-from tars_settings.live.change_log import log_changes
-from tars_settings.live.in_place import update_instance, with_assigned
-from tars_settings.live.reload_sources import config_at_join, read_at_join, read_at_reload
-from tars_settings.live.restart import pending_restart
+from tars_settings.live.binding.change_log import log_changes
+from tars_settings.live.binding.in_place import update_instance, with_assigned
+from tars_settings.live.binding.reload_sources import config_at_join, read_at_join, read_at_reload
+from tars_settings.live.binding.restart import pending_restart
 from tars_settings.logs import GuardedLogger
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment

@@ -12,7 +12,7 @@ import time
 from typing import Any
 
 from tars_settings.connection.client import Client
-from tars_settings.live.binding import Binding, read_values
+from tars_settings.live.binding.binding import Binding, read_values
 from tars_settings.live.joined_classes import update_binding
 from tars_settings.settings.missing_values import may_need_pushed_value, note_unasked_broker
 from tars_settings.settings.stored_values import warn_if_operator_removed

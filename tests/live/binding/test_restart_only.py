@@ -150,7 +150,7 @@ def test_a_class_that_joins_while_a_schema_is_being_built_still_shares_its_field
         assert has_joined.wait(60)
         return encode_schema(model, shared_fields)
 
-    monkeypatch.setattr("tars_settings.live.binding.encode_schema", encode_slowly)
+    monkeypatch.setattr("tars_settings.live.binding.binding.encode_schema", encode_slowly)
     with join(Cache) as cache:
         assert is_building.wait(60)
         with join(Web) as web:

@@ -19,7 +19,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from pydantic_settings import BaseSettings
 
 from tars_settings.connection.notifier import Notifier
-from tars_settings.live.binding import SEE_LOG, Binding, log_error
+from tars_settings.live.binding.binding import SEE_LOG, Binding, log_error
 from tars_settings.live.loading import LoadingRollouts
 from tars_settings.live.watch import Change, Watch, values_differ
 from tars_settings.logs import GuardedLogger

@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 
 from tars_settings.connection.fork import process_lock
 from tars_settings.limits import MAX_STATUS_ITEMS, MAX_STATUS_TEXT_LENGTH
-from tars_settings.live.binding import Binding
-from tars_settings.live.callback import Callback, FinishedCall
+from tars_settings.live.binding.binding import Binding
+from tars_settings.live.callbacks.callback import Callback, FinishedCall
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.store import JournalStore
 from tars_settings.settings.model import Settings

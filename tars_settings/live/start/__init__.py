@@ -1,0 +1,6 @@
+"""What `fetch` and `join` do about their first settings.
+
+- `required_values`: waiting for the broker if the cache may lack a value.
+- `empty_start`: the warning for a start without pushed values.
+- `fetch_handover`: what `fetch` leaves behind for `join`.
+"""
