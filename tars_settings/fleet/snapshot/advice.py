@@ -19,7 +19,7 @@ from tars_settings.protocol.names import overlap
 from tars_settings.protocol.status import is_frozen
 
 ADVICE: dict[NoteKind, str] = {
-    "refused": "Push a valid value to {scope}",
+    "refused": "If other workers accept the value, check this one's host. Otherwise, push a valid value to {scope}",
     "catching up": "If this persists, check its connection to the broker, and restart it",
     "late": (
         "If this persists, check that the broker's ACLs let it read the topics of its groups and its own name. "

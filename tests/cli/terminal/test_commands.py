@@ -175,7 +175,10 @@ def test_status_says_since_when_a_worker_is_offline(ann: Person, workers: Worker
 
 def test_status_json_keeps_the_reported_state_and_has_the_remedies(ann: Person) -> None:
     kitchen, living_room = ann.read("status", exit_code=1)["workers"]
-    remedy = f"Push a valid value to {SERVICE}, or run `tars-settings rollback {SERVICE} 1`"
+    remedy = (
+        f"If other workers accept the value, check this one's host. Otherwise, push a valid value to {SERVICE}, "
+        f"or run `tars-settings rollback {SERVICE} 1`"
+    )
     assert (kitchen["remedies"], living_room["remedies"], living_room["state"]) == ([], [remedy], "ready")
 
 

@@ -75,7 +75,8 @@ def test_a_note_on_an_overridden_value_names_its_source(tars_fleet: InMemoryFlee
 
 
 def test_a_rollback_is_advised_only_if_it_ends_the_rejection(tars_fleet: InMemoryFleet, healthy: Status) -> None:
-    burst, push = Refusal("api", 2, "burst"), "Push a valid value to api"
+    burst = Refusal("api", 2, "burst")
+    push = "If other workers accept the value, check this one's host. Otherwise, push a valid value to api"
     roll_back = f"{push}, or run `tars-settings rollback api 2`"
     for refused, expected in [
         ((burst,), roll_back),

@@ -87,7 +87,7 @@ def test_a_value_is_shown_only_for_workers_that_hold_it(lamps: InMemoryFleet) ->
     }
     (problem,) = home(lamps).worker_problems.listed
     assert (problem.workers, problem.key) == (["lamp@strict"], "level")
-    assert problem.remedy == "Push a valid value to lamp"
+    assert problem.remedy.endswith("push a valid value to lamp")
     assert listed_changes(lamps) == [("lamp", "level")]
     assert describe_page(lamps, "lamp@plain").worker_problems.listed == []
 
