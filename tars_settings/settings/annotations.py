@@ -146,11 +146,7 @@ def _contains_self(annotation: Any) -> bool:
 
 @lru_cache(maxsize=512)
 def _resolve_alias(alias: Any) -> Any:
-    try:
-        value = alias.__value__
-    except NameError:  # The `type` statement evaluates it only now.
-        return Unresolved
-    return _resolve(value, alias)
+    return _resolve(alias.__value__, alias)
 
 
 @lru_cache(maxsize=512)

@@ -80,8 +80,7 @@ class Timeline:
     @cached_property
     def _last_re_signed(self) -> dict[tuple[str, str], int]:
         """The revision of the last re-signed push, by scope and original writer. A journal keeps only recent pushes."""
-        pushes = [placed.push for placed in self._placed]
-        return {(push.scope, push.writer): push.epoch for push in pushes if push.signers and not push.is_revoked}
+        return {(it.scope, it.writer): it.epoch for _, it in self._placed if it.signers and not it.is_revoked}
 
     def pushes(self) -> list[PastPush]:
         """Return the individual pushes, newest first. Their secrets are never masked."""

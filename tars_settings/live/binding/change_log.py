@@ -36,8 +36,6 @@ class _Cause(NamedTuple):
 
 def log_start(config: FleetConfig, server: BrokerAddress, service: str, first: Snapshot[Any]) -> None:
     """Log the fleet that a class has joined, and the newest revision that it holds of each scope."""
-    if not _log.isEnabledFor(logging.INFO):
-        return
     scopes = []
     for scope in config.scopes_of(service):
         revisions = [assignment.epoch for assignment in first.assignments if assignment.scope == scope]

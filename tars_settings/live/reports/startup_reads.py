@@ -26,7 +26,7 @@ def list_startup_reads(
     binding: Binding[Settings], keys: Sequence[str], may_read: Callable[[str], bool]
 ) -> dict[str, str]:
     """Return the place of each such setting that overlaps *keys*. Without keys, return all of them."""
-    return {read.info.key: read.place for read in _find_reads(binding, keys) if may_read(read.info.key)}
+    return {read.info.key: read.place for read in _find_reads(binding, keys, may_read)}
 
 
 def list_outdated_reads(
@@ -34,16 +34,16 @@ def list_outdated_reads(
 ) -> dict[str, str]:
     """Return those that a push to *keys* would outdate, given the *new* settings that it would produce."""
     places = {}
-    for read in _find_reads(binding, keys):
-        if read.info.restart or not may_read(read.info.key):  # With the flag, the worker reports a pending restart.
-            continue
-        # A push that restores the value from startup makes a copy right again.
-        if binding.in_use is not None and values_differ(binding.in_use, new, (read.field_key,)):
+    for read in _find_reads(binding, keys, may_read):
+        assert binding.in_use is not None
+        # A push that restores the value from startup makes a copy right again. With the restart flag, the worker
+        # reports a pending restart instead.
+        if values_differ(binding.in_use, new, (read.field_key,)) and not read.info.restart:
             places[read.info.key] = read.place
     return places
 
 
-def _find_reads(binding: Binding[Settings], keys: Sequence[str]) -> list[_Read]:
+def _find_reads(binding: Binding[Settings], keys: Sequence[str], may_read: Callable[[str], bool]) -> list[_Read]:
     """Return the reads that overlap *keys*, except of the settings that a callback or an iterator follows."""
     if binding.snapshot is None:
         return []
@@ -61,7 +61,7 @@ def _find_reads(binding: Binding[Settings], keys: Sequence[str]) -> list[_Read]:
         if top_level_field(own_key) not in fields or not wanted.overlaps(own_key) or watched.overlaps(own_key):
             continue
         for key in keys_above(own_key):  # An optional model that is None has been read instead of its fields.
-            if key in places:
+            if key in places and may_read(info.key):
                 place = printable(places[key])[-MAX_PLACE_LENGTH:]  # A file's name need not even be valid UTF-8.
                 reads.append(_Read(info, own_key, place))
     return reads

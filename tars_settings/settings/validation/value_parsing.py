@@ -74,8 +74,7 @@ def to_input(annotations: Iterable[Any], value: Any) -> Any:
         elif field.info is None:  # Whether a standard dataclass accepts the name of a field with an alias is unknown.
             result[field.inputs[0]] = to_input([field.annotation], inner)
         else:
-            input_name = field.input_in(value) if field.inputs else name
-            result[input_name] = to_input([field.annotation], inner)
+            result[field.input_in(value)] = to_input([field.annotation], inner)
     return result
 
 
