@@ -49,7 +49,10 @@ from tars_settings.protocol.trust import Writer
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Epoch = Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
 KNOWS_ENTRIES = Raw(b"true")
-"""The only meaningful value of a journal's `entries` field. It declares that the writer can see entries (K3)."""
+"""The only meaningful value of a journal's `entries` field. It declares that the writer decodes entry keys (K3).
+
+Versions before 0.4.0 do not. They change one entry by pushing the whole dict, which overwrites other writers' entries.
+"""
 _PREFIX = ENTRY.encode()
 
 
@@ -78,18 +81,22 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
     Before a writer is removed, another one copies its deltas that are in effect, and lists the removed one here (X1).
     """
     after: Count = 0
-    """The epoch of the last push that the writer had seen, or 0 if that is `epoch - 1`."""
+    """The highest epoch that the writer had seen in the scope. 0 stands for `epoch - 1`."""
     order: Count = 0
     """A time in milliseconds that sorts the push after those to other scopes, or 0 if its timestamp does so (W8)."""
     merged: tuple[Count, ...] = ()
     """The epochs of the late pushes that the writer had seen.
 
-    A push is late if one with the same or a higher epoch was made without knowing it. It adds 1 to the scope's revision
-    until a delta lists it here (W9).
+    Suppose that a push with epoch 5 arrives after one with epoch 9, whose writer had not seen it. The first is *late*.
+    So that a compare-and-swap notices it, the scope's revision becomes 10, until a new delta lists 5 here (W9).
     """
     nonce: str = ""
-    """A random string in a compare-and-swap. Two hosts that increment a counter would otherwise sign one delta (W6)."""
-    # Older versions skip these fields, so no content of theirs may make the delta invalid. `reasons` parses them.
+    """A random string that makes each compare-and-swap push unique (W6).
+
+    Without it, two hosts that both raise a counter from 4 to 5 could sign identical deltas, and both report success.
+    """
+    # Older versions ignore the next two fields, and apply the delta whatever they hold. This version must do the same,
+    # so it accepts any JSON here. The module `reasons` parses them.
     rollback: Raw = ABSENT
     """`{"undo": N}` if the push undoes the one with epoch N, or `{"to": N}` if it restores the state after it (W7)."""
     rollout: Raw = ABSENT
@@ -142,7 +149,10 @@ class _EpochOnly(Struct):
 
 
 class _FutureDelta(_EpochOnly):
-    """The format for deltas that only newer versions may apply. The object in `for_s` makes them void for this one."""
+    """The format for deltas that only newer versions may apply.
+
+    `for_s` holds an object. This version expects an integer there, and so treats the delta as void.
+    """
 
     for_s: dict[str, Raw]
 
@@ -154,10 +164,13 @@ class JournalBody(Struct, frozen=True, omit_defaults=True):
     trust: Count
     """The version of the trust document, the fleet's signed list of writers, that the writer held when it signed."""
     complete_since: Count
-    """The epoch from which past states can be reconstructed. The writer may have dropped what was replaced by then."""
+    """The epoch from which past states can be reconstructed (W3).
+
+    If it is 20, the journal has every value that was in effect at epoch 20 or later. Earlier ones may be missing.
+    """
     deltas: tuple[Raw, ...]
     entries: Raw = ABSENT
-    """`KNOWS_ENTRIES` if the signer can see dict entries. Older versions skip the field, so it may hold anything."""
+    """`KNOWS_ENTRIES` if the signer decodes entry keys. Older versions skip the field, so it may hold anything."""
 
 
 class Journal(Struct, frozen=True, dict=True):
@@ -186,7 +199,7 @@ class Journal(Struct, frozen=True, dict=True):
 
     def has_lone_surrogate_in(self, text: bytes) -> bool:
         """Return whether the delta with this JSON contains a lone surrogate. Readers do not apply such a delta (J2)."""
-        # In a journal that was not marked, the same byte is only invalid UTF-8, which an unknown field may contain.
+        # `MARK` alone proves nothing: that byte can also occur as invalid UTF-8 in a field that the parser skips.
         return self.has_lone_surrogate and MARK in text
 
     @cached_property
@@ -340,7 +353,8 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     """Parse a delta. Return None if it is void: a field is missing or mistyped, or a key invalid or repeated (J2)."""
     text = bytes(data)
     delta = parse_json(data, Delta)
-    if delta is None and MARK in text:  # It has no effect, but a later push can supersede it.
+    # A delta with a lone surrogate has no effect, but its keys are still needed, so that a later push can cover it.
+    if delta is None and MARK in text:
         delta = parse_json(replace_marks(text), Delta)
     if delta is None or _repeats_a_key(delta) or not all(map(is_key, delta.keys)):
         return None
@@ -381,8 +395,8 @@ def stored_keys(text: bytes, delta: Delta) -> list[str]:
 
 def _markers_in(stored: Delta) -> list[str]:
     """Return the markers of a delta in wire format. They only cover older entries, and change no setting (K2)."""
-    # The marker of `a.küche` is `_entry.a._k_C3_BCche`, which looks like an entry. It is recognised by the key that it
-    # accompanies.
+    # Some markers look like entries: that of `a.küche` is `_entry.a._k_C3_BCche`. Such a key is a marker if it is unset
+    # and the same delta also has its decoded form, here `a.küche`.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
     escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
     return [key for key in stored.keys if is_marker(key) or key in escaped]
@@ -402,7 +416,7 @@ def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, D
     ordered = []
     for journal in sorted(journals, key=attrgetter("id")):
         for text, delta in journal.deltas_by_text.items():
-            if not journal.has_lone_surrogate_in(text):  # Older versions would skip the whole journal.
+            if not journal.has_lone_surrogate_in(text):  # 0.1.0 would skip any journal that the delta is copied into.
                 ordered.append((text, delta))
     for deltas in later:
         ordered.extend(deltas.items())
@@ -422,7 +436,8 @@ def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
     result = []
     seen: dict[str, set[bytes]] = {}
     for journal in reversed(journals):
-        if journal.has_lone_surrogate or not journal.is_used:  # Its deltas may have no effect, unlike their copies.
+        # A delta in such a journal may have no effect, so it must not displace an earlier copy that does.
+        if journal.has_lone_surrogate or not journal.is_used:
             result.append(journal)
             continue
         texts = seen.setdefault(journal.writer_id, set())

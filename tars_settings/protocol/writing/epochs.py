@@ -27,22 +27,26 @@ FREE_EPOCHS = 2**52
 MAX_EPOCH_GAP = 2**20
 """Above `FREE_EPOCHS`, the largest accepted step between epochs. It far exceeds the concurrent pushes to one scope."""
 UNSEEN_PUSHES = 2
-"""The epochs to skip if the broker had lost a scope's journals: others may have pushed twice in the last second."""
+"""Added to a new epoch if the broker had lost a scope's journals, to beat up to two lost pushes of the last second."""
 FIRST_RELEASE_EPOCHS = 2**32
-"""Operators on 0.1.0 cannot exceed an epoch that is more than this above zero and above all other writers' epochs."""
-LONG_STEP_EPOCHS = 3 * 2**30
-"""About 102 years in seconds. From here to `FIRST_RELEASE_EPOCHS`, a push advances by at most `SHORT_STEP_S`.
+"""The largest jump in epochs that operators on version 0.1.0 can follow.
 
-A clock that is set to the year 9999 thus does not lock out operators on 0.1.0.
+If one writer's epoch is more than this above zero and above every other writer's, they cannot push a higher one.
+"""
+LONG_STEP_EPOCHS = 3 * 2**30
+"""About 102 years in seconds. Up to this epoch, a push may jump ahead by any amount of elapsed time.
+
+From here to `FIRST_RELEASE_EPOCHS`, it advances by at most `SHORT_STEP_S`. Without these limits, a clock that is set to
+the year 9999 would choose an epoch that operators on 0.1.0 cannot follow.
 """
 SHORT_STEP_S = 2**25
 """About a year."""
 JITTER_S = 15
-"""A lead of up to this size comes from ordinary clock skew or a burst of pushes. Keeping it would accumulate both."""
+"""A lead of up to this size is not kept. It comes from clock skew or a burst of pushes, and would add up over time."""
 WRONG_CLOCK_S = 86_400
 """A timestamp that is further than this in the future, or before the fleet's creation, comes from a wrong clock."""
 NEW_FLEET_S = 600
-"""Until a fleet reaches this age, a scope's first epoch is 1. Later ones count the seconds since that push."""
+"""While a fleet is younger than this, a scope's first push gets epoch 1. A push 30 seconds after that one gets 31."""
 
 
 def last_epoch(journals: Collection[Journal]) -> int:
@@ -115,12 +119,13 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
     count = age_s if age_s <= limit else 0
     for delta in sorted(deltas, key=attrgetter("epoch", "pushed_at")):
         # X1: before a writer is removed, another writer copies its pushes, and names it in `signers`. Such a copy keeps
-        # its timestamp but can get a new epoch, so the two need not belong together.
+        # its timestamp but can get a new epoch, so the timestamp does not tell when that epoch was chosen.
         is_timestamp_reliable = not delta.signers and earliest_unix_s <= delta.pushed_at <= latest_unix_s
         if is_timestamp_reliable:
             elapsed_s = now_unix_s - delta.pushed_at
         elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
-            # The real time of this push is unknown. The remainder advances with time, and all writers agree on it.
+            # This push gives the scope a lead, but its real time is unknown. Count from its timestamp anyway, modulo
+            # about a year: the result is never negative, grows by 1 each second, and is the same for all writers.
             elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
         else:
             continue
