@@ -8,11 +8,11 @@ resolved becomes `Unresolved`.
 import dataclasses
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from types import NoneType, UnionType
-from typing import Annotated, Any, Final, NotRequired, Required, Self, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, NotRequired, Required, Self, TypeVar, Union, cast, get_args, get_origin
 
 from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
 from pydantic.dataclasses import rebuild_dataclass
@@ -101,13 +101,15 @@ def complete(class_: Any) -> bool:
 
     If a model names a class that is defined further down, pydantic waits until it is called, which may never happen.
     """
-    if getattr(class_, "__pydantic_complete__", True):
+    if getattr(class_, "__pydantic_complete__", True) or class_ is BaseModel:  # `BaseModel` itself is never built.
         return True
-    if not issubclass(class_, BaseModel):
-        return bool(rebuild_dataclass(class_, raise_errors=False, _types_namespace=_find_local_classes(class_)))
-    if not class_.__pydantic_fields_complete__:  # Otherwise it may have `defer_build`, and should stay unbuilt.
-        class_.model_rebuild(raise_errors=False, _types_namespace=_find_local_classes(class_))
-    return bool(class_.__pydantic_fields_complete__)
+    with suppress(Exception):  # The class has a fault, which pydantic reports if it is ever called.
+        if not issubclass(class_, BaseModel):
+            return bool(rebuild_dataclass(class_, raise_errors=False, _types_namespace=_find_local_classes(class_)))
+        if not class_.__pydantic_fields_complete__:  # Otherwise it may have `defer_build`, and should stay unbuilt.
+            class_.model_rebuild(raise_errors=False, _types_namespace=_find_local_classes(class_))
+        return bool(class_.__pydantic_fields_complete__)
+    return False
 
 
 @lru_cache(maxsize=512)
@@ -121,7 +123,7 @@ def _resolve_fields(class_: Any) -> Mapping[str, Any]:
         annotations = {name: _resolve(info.annotation, class_) for name, info in infos.items()}
     for name, annotation in annotations.items():
         if _contains_self(annotation):
-            annotations[name] = _substitute(annotation, ((Self, class_),))
+            annotations[name] = _substitute.__wrapped__(annotation, ((Self, class_),))
     return annotations
 
 
@@ -162,10 +164,12 @@ def _with_arguments(annotation: Any, generic: Any) -> Any:
     variables = getattr(get_origin(generic), "__parameters__", ())
     if not variables:
         return annotation
-    try:
+    with suppress(TypeError):  # The metadata in an `Annotated` may be unhashable.
         return _substitute(annotation, tuple(zip(variables, get_args(generic), strict=False)))
-    except TypeError:  # An argument is unhashable.
-        return Unresolved
+    with suppress(Exception):
+        arguments = map(_evaluate, get_args(generic))
+        return _substitute(_evaluate(annotation), tuple(zip(variables, arguments, strict=False)))
+    return Unresolved
 
 
 @lru_cache(maxsize=512)
@@ -178,13 +182,17 @@ def _substitute(annotation: Any, replacements: tuple[tuple[Any, Any], ...]) -> A
 
 def _resolve(annotation: Any, owner: Any) -> Any:
     """Return an annotation of a class, alias or type variable with types in place of names, or else `Unresolved`."""
-    holder = type("Holder", (), {"__annotations__": {"field": annotation}})
     names = _find_names(owner)
     with suppress(Exception):  # Evaluating an annotation can raise anything.
-        return get_type_hints(holder, {}, names, include_extras=True)["field"]
+        return _evaluate(annotation, names, keeps_metadata=True)
     with suppress(Exception):
-        return get_type_hints(holder, {}, _find_local_classes(owner) | names, include_extras=True)["field"]
+        return _evaluate(annotation, _find_local_classes(owner) | names, keeps_metadata=True)
     return Unresolved
+
+
+def _evaluate(annotation: Any, names: Mapping[str, Any] = {}, *, keeps_metadata: bool = False) -> Any:
+    holder = type("Holder", (), {"__annotations__": {"field": annotation}})
+    return get_type_hints(holder, {}, names, include_extras=keeps_metadata)["field"]
 
 
 def _find_names(owner: Any) -> dict[str, Any]:
@@ -201,28 +209,41 @@ def _is_class_or_alias(member: Any) -> bool:
     return isinstance(member, type) or type(member).__name__ == "TypeAliasType"
 
 
+def find_config(class_: type) -> Mapping[str, Any]:
+    """Return the options with which pydantic validates a standard dataclass or TypedDict, which inherits them."""
+    for part in _find_schema_parts(class_):
+        if isinstance(part, dict) and part.get("cls") is class_:
+            return cast("Mapping[str, Any]", part.get("config", {}))
+    return {}
+
+
 def _find_local_classes(owner: Any) -> dict[str, type]:
     """Return the classes that pydantic has found beside *owner* in a settings class, but that its module lacks.
 
     They are local to a function, for example. A name that several of them have is omitted.
     """
+    classes = {part for part in _find_schema_parts(owner) if isinstance(part, type)}
+    counts = Counter(class_.__name__ for class_ in classes)
+    counts.update(_find_names(owner).keys())
+    return {class_.__name__: class_ for class_ in classes if counts[class_.__name__] == 1}
+
+
+def _find_schema_parts(owner: Any) -> Collection[Any]:
+    """Return everything in pydantic's core schema of the first settings class that contains *owner*."""
     models = [BaseSettings]
     for model in models:  # The list grows during the loop.
         models += model.__subclasses__()
-        classes = _classes_in_schema(model) if model.__pydantic_complete__ else set()
-        if owner in classes:
-            counts = Counter(class_.__name__ for class_ in classes)
-            counts.update(_find_names(owner).keys())
-            return {class_.__name__: class_ for class_ in classes if counts[class_.__name__] == 1}
-    return {}
+        if model.__pydantic_complete__ and id(owner) in _schema_parts_by_id(model):
+            return _schema_parts_by_id(model).values()
+    return ()
 
 
 @lru_cache(maxsize=512)
-def _classes_in_schema(model: type[BaseModel]) -> set[type]:
-    parts: list[Any] = [model.__pydantic_core_schema__]
-    seen: set[int] = set()
-    for part in parts:  # The list grows during the loop.
-        if isinstance(part, dict | list | tuple) and id(part) not in seen:
-            seen.add(id(part))
-            parts += part.values() if isinstance(part, dict) else part
-    return {part for part in parts if isinstance(part, type)}
+def _schema_parts_by_id(model: type[BaseModel]) -> dict[int, Any]:
+    queue: list[Any] = [model.__pydantic_core_schema__]
+    parts = {}
+    for part in queue:  # The list grows during the loop.
+        if id(part) not in parts and isinstance(part, dict | list | tuple):
+            queue += part.values() if isinstance(part, dict) else part
+        parts[id(part)] = part
+    return parts

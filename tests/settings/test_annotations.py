@@ -11,14 +11,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import islice
 from types import ModuleType
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal, NotRequired, Self, TypeVar
 from unittest.mock import patch
 
 import pytest
-from pydantic import BaseModel, Field, SecretStr, ValidateAs
+from pydantic import BaseModel, Field, ImportString, RootModel, SecretStr, ValidateAs
 from pydantic_core import to_jsonable_python
 from pydantic_settings import BaseSettings
-from typing_extensions import TypeAliasType
+from typing_extensions import TypeAliasType, TypedDict
 
 from tars_settings import PushError, Settings
 from tars_settings.testing import InMemoryFleet
@@ -203,14 +203,15 @@ def test_a_tag_behind_an_alias_selects_its_member(tars_fleet: InMemoryFleet) -> 
     assert live.current.pet == Dog()
 
 
-def test_a_push_keeps_the_aliased_fields_of_a_standard_dataclass(tars_fleet: InMemoryFleet) -> None:
+@pytest.mark.parametrize("config", [{}, {"validate_by_name": True}, {"validate_by_alias": False}], ids=str)
+def test_a_push_keeps_the_aliased_fields_of_a_standard_dataclass(tars_fleet: InMemoryFleet, config) -> None:
     @dataclass
     class Server:
         host: str = "localhost"
         port: Annotated[int, Field(alias="PORT")] = 1
         size: int = Field(1, alias="SIZE")
 
-    class App(Settings, service="app"):
+    class App(Settings, service="app", extra="ignore", **config):
         server: Server = Server(port=3, size=4)
 
     live = tars_fleet.join(App)
@@ -247,3 +248,59 @@ def test_a_variable_overrides_only_its_own_field_below_a_later_class(tars_fleet:
     live = tars_fleet.join(App)
     assert tars_fleet.push("app", {"yard.stream.port": 8554}).applied
     assert live.current.yard.stream == Stream(fps=7, port=8554)
+
+
+@pytest.mark.parametrize("base", [BaseModel, RootModel, BaseSettings, Settings], ids=lambda base: base.__name__)
+def test_an_annotation_may_name_a_base_class_itself(tars_fleet: InMemoryFleet, base) -> None:
+    class App(Settings, service="app"):
+        plugin: ImportString[type[base]] | None = None
+        options: base | None = None
+        rate: int = 1
+
+    live = tars_fleet.join(App())
+    assert tars_fleet.push("app", {"rate": 2}).applied
+    assert live.current.rate == 2
+
+
+def test_a_faulty_class_that_pydantic_never_builds_stops_no_start(tars_fleet: InMemoryFleet) -> None:
+    class Faulty(BaseModel):
+        size: "Undefined"  # noqa: F821
+
+    class App(Settings, service="app"):
+        plugin: type[Faulty] | None = None
+        rate: int = 1
+
+    tars_fleet.join(App)
+    assert tars_fleet.push("app", {"rate": 2}).applied
+
+
+def test_unhashable_metadata_hides_no_type(tars_fleet: InMemoryFleet) -> None:
+    item = TypeVar("item")
+    named = TypeAliasType("named", dict[str, item], type_params=(item,))
+
+    class Node(BaseModel):
+        children: list[Annotated[Self, {"unit": "nodes"}]] = []
+
+    class App(Settings, service="app"):
+        dbs: named[Annotated[Db, {"unit": "s"}]] = {"eu": Db(host="eu.internal")}
+        node: Node = Node()
+
+    live = tars_fleet.join(App)
+    tars_fleet.push("app", {"dbs.eu.port": 1})
+    assert live.current.dbs == {"eu": Db(host="eu.internal", port=1)}
+
+
+def test_members_of_a_union_may_share_a_qualified_key(tars_fleet: InMemoryFleet) -> None:
+    class Tcp(TypedDict):
+        timeout: NotRequired[int]
+
+    @dataclass
+    class Unix:
+        timeout: Final[float] = 1.0
+
+    class App(Settings, service="app"):
+        socket: Tcp | Unix = {}
+
+    live = tars_fleet.join(App)
+    tars_fleet.push("app", {"socket.timeout": 3})
+    assert live.current.socket == {"timeout": 3}

@@ -71,8 +71,6 @@ def to_input(annotations: Iterable[Any], value: Any) -> Any:
         field = find_field(members, name)
         if field is None:
             result[name] = to_input([], inner)
-        elif field.info is None:  # Whether a standard dataclass accepts the name of a field with an alias is unknown.
-            result[field.inputs[0]] = to_input([field.annotation], inner)
         else:
             result[field.input_in(value)] = to_input([field.annotation], inner)
     return result
