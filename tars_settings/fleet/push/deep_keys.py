@@ -7,6 +7,7 @@ The schema allows any key there, so only the scope's current value shows what a 
 - `handlers[0]`, which is how a diff shows an item, would add an entry with that name.
 """
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -17,6 +18,9 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.suggestions import ListItemError
 from tars_settings.protocol.merge import look_up
 from tars_settings.protocol.names import join_names, keys_above, names_in
+
+_SUBSCRIPT = re.compile(r'\[(?:\d+\]|")')
+"""The start of `[0]` or `["a"]`. A name such as `uvicorn[standard]` has none."""
 
 
 def check_deep_keys(snapshot: FleetSnapshot, scope: str, keys: Collection[str], unset: Collection[str]) -> None:
@@ -44,7 +48,7 @@ def _check_key(key: str, settings: Mapping[str, Any]) -> None:
         if isinstance(value, list) and value and name.removeprefix("-").isdigit():
             raise _list_error(parent)
         entries = value if isinstance(value, dict) else {}
-        before_bracket = name.partition("[")[0]
+        before_bracket = _SUBSCRIPT.split(name)[0]
         if name not in entries and before_bracket in entries:
             raise _bracket_error(join_names([*names[:depth], before_bracket]), entries[before_bracket])
         for end in range(depth + 2, len(names) + 1):

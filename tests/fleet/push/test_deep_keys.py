@@ -55,6 +55,12 @@ def test_a_number_is_a_name_where_no_item_is_lost(tars_fleet: InMemoryFleet) -> 
     assert (live.current.logging["root"]["filters"], live.current.handlers) == ({"80": "a"}, {"404": "b"})
 
 
+def test_a_name_may_have_brackets_that_are_no_subscript(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(App)
+    tars_fleet.push("app", {"logging.loggers.app[extra]": "a", "logging.loggers.app[]": "b"})
+    assert live.current.logging["loggers"].keys() >= {"app", "app[]", "app[extra]"}
+
+
 def test_force_and_a_rollback_are_not_refused(tars_fleet: InMemoryFleet) -> None:
     live = tars_fleet.join(App)
     tars_fleet.push("app", {"logging.loggers.uvicorn.access.level": "DEBUG"}, force=True)
