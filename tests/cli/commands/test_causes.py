@@ -48,5 +48,7 @@ def test_explain_says_first_that_a_worker_is_offline(fleet, owner: Person) -> No
     assert "offline" not in owner.type("explain", "api@pi", "rate")
     live.close()
     fleet.settle()
-    assert owner.type("explain", "api@pi", "rate").startswith("api@pi is offline")
+    fleet.push("api", {"rate": 2})
+    output = owner.type("explain", "api@pi", "rate")
+    assert (output.index("api@pi is offline"), output.count("may hold other values")) == (0, 1)
     assert owner.type("explain", "api@pi", exit_code=2).startswith("Error: api@pi is offline")

@@ -386,7 +386,8 @@ def test_an_offline_worker_is_read_with_the_class_that_it_last_ran(ann, start, t
     tars_fleet.push("api", {"burst": 7})
     straggler.close()
     tars_fleet.settle()
-    assert ann.type(command, "api@a", key).splitlines()[0].endswith(str(getattr(straggler.current, key)))
+    lines = [line for line in ann.type(command, "api@a", key).splitlines() if "is offline" not in line]
+    assert lines[0].endswith(str(getattr(straggler.current, key)))
 
 
 def test_get_advises_querying_only_names_that_can_be_queried(ann, start, tars_fleet) -> None:
