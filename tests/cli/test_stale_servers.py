@@ -27,6 +27,7 @@ from tests.support.brokers import Mosquitto
 from tests.support.closed_ports import closed_port
 from tests.support.command_line import TOPICS, Person, SttSettings, invent_worker
 from tests.support.runtimes import SetRuntime
+from tests.support.short_silence import short_silence
 from tests.support.stale_nodes import CONNECT, Node, cluster, url_of
 from tests.support.waiting import wait_until
 
@@ -401,11 +402,8 @@ def test_an_open_fleet_leaves_a_hung_server_and_still_validates(
             fleet.push("stt-worker", {"silence_s": 7})
 
 
-def test_a_command_names_the_server_that_has_no_fleet(
-    ben: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(catchup, "TIMEOUT_S", 0.5)
-    with Mosquitto() as empty:
+def test_a_command_names_the_server_that_has_no_fleet(ben: Person, broker: Mosquitto) -> None:
+    with Mosquitto() as empty, short_silence():
         ben.environment[BROKER] = url_of(empty.port, broker.port)
         output = ben.type("status", exit_code=3)
     assert f":{empty.port} matches your fleet key. Run `tars-settings doctor`" in output
