@@ -7,6 +7,7 @@ resolved becomes `Unresolved`.
 
 import dataclasses
 import sys
+import typing
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -18,7 +19,7 @@ from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
 from pydantic.dataclasses import rebuild_dataclass
 from pydantic.fields import FieldInfo
 from pydantic_settings import BaseSettings
-from typing_extensions import Format, NoDefault, ReadOnly, get_annotations, get_type_hints, is_typeddict
+from typing_extensions import Format, NoDefault, ReadOnly, TypeAliasType, get_annotations, get_type_hints, is_typeddict
 
 
 class Unresolved:
@@ -26,6 +27,8 @@ class Unresolved:
 
 
 _SECRETS = (Secret, SecretStr, SecretBytes, Unresolved)
+_ALIASES = (TypeAliasType, getattr(typing, "TypeAliasType", TypeAliasType))
+"""The backport is a class of its own, also where Python has the `type` statement."""
 _WRAPPERS = (Annotated, Final, NotRequired, ReadOnly, Required)
 """Each has the real type as its first argument."""
 
@@ -54,7 +57,7 @@ def unwrap(annotation: Any) -> Any:
         return unwrap(annotation.type)
     if isinstance(annotation, TypeVar):
         return unwrap(_resolve_variable(annotation))
-    if hasattr(origin or annotation, "__value__"):  # a type alias
+    if isinstance(origin or annotation, _ALIASES):
         return unwrap(_with_arguments(_resolve_alias(origin or annotation), annotation))
     if hasattr(annotation, "__supertype__"):  # a NewType
         return unwrap(annotation.__supertype__)
@@ -148,15 +151,19 @@ def _contains_self(annotation: Any) -> bool:
 
 @lru_cache(maxsize=512)
 def _resolve_alias(alias: Any) -> Any:
-    return _resolve(alias.__value__, alias)
+    with suppress(NameError):  # A `type` statement is evaluated only now, and may use a name for type checkers.
+        return _resolve(alias.__value__, alias)
+    return Unresolved
 
 
 @lru_cache(maxsize=512)
 def _resolve_variable(variable: Any) -> Any:
     """Return what pydantic uses for a type variable that has no argument."""
-    if getattr(variable, "__default__", NoDefault) is not NoDefault:
-        return _resolve(variable.__default__, variable)
-    return _resolve(Union[variable.__constraints__ or variable.__bound__ or Any], variable)  # noqa: UP007
+    with suppress(NameError):  # As for an alias.
+        if getattr(variable, "__default__", NoDefault) is not NoDefault:
+            return _resolve(variable.__default__, variable)
+        return _resolve(Union[variable.__constraints__ or variable.__bound__ or Any], variable)  # noqa: UP007
+    return Unresolved
 
 
 def _with_arguments(annotation: Any, generic: Any) -> Any:
@@ -198,15 +205,11 @@ def _evaluate(annotation: Any, names: Mapping[str, Any] = {}, *, keeps_metadata:
 def _find_names(owner: Any) -> dict[str, Any]:
     """Return the names that the annotations of a class, alias or type variable can use."""
     names = dict(getattr(sys.modules.get(owner.__module__), "__dict__", {}))
-    members = dict(getattr(owner, "__dict__", {}))
-    names |= {name: member for name, member in members.items() if _is_class_or_alias(member)}  # but no default
+    members = dict(getattr(owner, "__dict__", {}))  # Its inner classes and aliases count, but no default does.
+    names |= {name: member for name, member in members.items() if isinstance(member, (type, *_ALIASES))}
     for member in (owner, *getattr(owner, "__type_params__", ())):
         names[member.__name__] = member
     return names
-
-
-def _is_class_or_alias(member: Any) -> bool:
-    return isinstance(member, type) or type(member).__name__ == "TypeAliasType"
 
 
 def find_config(class_: type) -> Mapping[str, Any]:

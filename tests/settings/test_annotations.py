@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import islice
 from types import ModuleType
-from typing import Annotated, Final, Literal, NotRequired, Self, TypeVar
+from typing import Annotated, Final, Literal, NamedTuple, NotRequired, Self, TypeVar
 from unittest.mock import patch
 
 import pytest
@@ -271,6 +271,27 @@ def test_a_faulty_class_that_pydantic_never_builds_stops_no_start(tars_fleet: In
         rate: int = 1
 
     tars_fleet.join(App)
+    assert tars_fleet.push("app", {"rate": 2}).applied
+
+
+LAZY_NAMES = """
+type Amount = OnlyForMypy | int
+class Row[Key: OnlyForMypy](NamedTuple):
+    key: Key
+    amount: Amount
+"""
+
+
+def test_a_name_that_only_type_checkers_see_stops_no_start(tars_fleet: InMemoryFleet) -> None:
+    names = {"NamedTuple": NamedTuple, "__name__": __name__}
+    exec(LAZY_NAMES if sys.version_info >= (3, 12) else "class Row(NamedTuple): amount: 'OnlyForMypy'", names)
+    row = names["Row"]
+
+    class App(Settings, service="app"):
+        row_type: type[row] | None = None
+        rate: int = 1
+
+    tars_fleet.join(App())
     assert tars_fleet.push("app", {"rate": 2}).applied
 
 
