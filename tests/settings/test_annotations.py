@@ -257,7 +257,9 @@ def test_an_annotation_may_name_a_base_class_itself(tars_fleet: InMemoryFleet, b
         options: base | None = None
         rate: int = 1
 
-    live = tars_fleet.join(App())
+    with patch.object(BaseModel, "model_rebuild") as rebuild:
+        live = tars_fleet.join(App())
+    assert not rebuild.called
     assert tars_fleet.push("app", {"rate": 2}).applied
     assert live.current.rate == 2
 

@@ -65,7 +65,7 @@ def test_force_and_a_rollback_are_not_refused(tars_fleet: InMemoryFleet) -> None
     live = tars_fleet.join(App)
     tars_fleet.push("app", {"logging.loggers.uvicorn.access.level": "DEBUG"}, force=True)
     tars_fleet.push("app", unset=["logging.loggers.uvicorn.access.level"])
-    tars_fleet.roll_back("app")
+    tars_fleet.roll_back("app", force=False)
     assert live.current.logging["loggers"]["uvicorn"] == {"access": {"level": "DEBUG"}}
 
 
