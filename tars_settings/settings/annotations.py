@@ -151,7 +151,7 @@ def _contains_self(annotation: Any) -> bool:
 
 @lru_cache(maxsize=512)
 def _resolve_alias(alias: Any) -> Any:
-    with suppress(NameError):  # A `type` statement is evaluated only now, and may use a name for type checkers.
+    with suppress(Exception):  # A `type` statement is evaluated only now, and may be valid only for type checkers.
         return _resolve(alias.__value__, alias)
     return Unresolved
 
@@ -159,7 +159,7 @@ def _resolve_alias(alias: Any) -> Any:
 @lru_cache(maxsize=512)
 def _resolve_variable(variable: Any) -> Any:
     """Return what pydantic uses for a type variable that has no argument."""
-    with suppress(NameError):  # As for an alias.
+    with suppress(Exception):  # As for an alias.
         if getattr(variable, "__default__", NoDefault) is not NoDefault:
             return _resolve(variable.__default__, variable)
         return _resolve(Union[variable.__constraints__ or variable.__bound__ or Any], variable)  # noqa: UP007

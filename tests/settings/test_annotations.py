@@ -276,17 +276,24 @@ def test_a_faulty_class_that_pydantic_never_builds_stops_no_start(tars_fleet: In
     assert tars_fleet.push("app", {"rate": 2}).applied
 
 
-LAZY_NAMES = """
-type Amount = OnlyForMypy | int
-class Row[Key: OnlyForMypy](NamedTuple):
+LAZY_ANNOTATIONS = """
+type Amount = {0}
+class Row[Key: {0}](NamedTuple):
     key: Key
     amount: Amount
 """
+QUOTED_ANNOTATION = "class Row(NamedTuple): amount: '{0}'"
 
 
-def test_a_name_that_only_type_checkers_see_stops_no_start(tars_fleet: InMemoryFleet) -> None:
-    names = {"NamedTuple": NamedTuple, "__name__": __name__}
-    exec(LAZY_NAMES if sys.version_info >= (3, 12) else "class Row(NamedTuple): amount: 'OnlyForMypy'", names)
+@pytest.mark.parametrize(
+    "type_",
+    ["OnlyForMypy | int", "json.unimported_module.Amount", "json.JSONDecoder[int]"],
+    ids=["name", "module", "stub"],
+)
+def test_a_type_that_only_type_checkers_can_evaluate_stops_no_start(tars_fleet: InMemoryFleet, type_: str) -> None:
+    names = {"NamedTuple": NamedTuple, "json": json, "__name__": __name__}
+    source = LAZY_ANNOTATIONS if sys.version_info >= (3, 12) else QUOTED_ANNOTATION
+    exec(source.format(type_), names)
     row = names["Row"]
 
     class App(Settings, service="app"):
