@@ -21,6 +21,7 @@ from pydantic_settings import BaseSettings
 from typing_extensions import TypeAliasType, TypedDict
 
 from tars_settings import PushError, Settings
+from tars_settings.settings.annotations import Unresolved, annotations_of, unwrap
 from tars_settings.testing import InMemoryFleet
 from tests.settings.spellings import DEFAULT_SECRET, SUPPORTED, Variant, list_variants
 
@@ -285,23 +286,29 @@ class Row[Key: {0}](NamedTuple):
 QUOTED_ANNOTATION = "class Row(NamedTuple): amount: '{0}'"
 
 
-@pytest.mark.parametrize(
-    "type_",
-    ["OnlyForMypy | int", "json.unimported_module.Amount", "json.JSONDecoder[int]"],
+@pytest.fixture(
+    params=["OnlyForMypy | int", "json.unimported_module.Amount", "json.JSONDecoder[int]"],
     ids=["name", "module", "stub"],
 )
-def test_a_type_that_only_type_checkers_can_evaluate_stops_no_start(tars_fleet: InMemoryFleet, type_: str) -> None:
+def row(request: pytest.FixtureRequest) -> type:
+    """A named tuple whose fields have a type that only type checkers can evaluate."""
     names = {"NamedTuple": NamedTuple, "json": json, "__name__": __name__}
     source = LAZY_ANNOTATIONS if sys.version_info >= (3, 12) else QUOTED_ANNOTATION
-    exec(source.format(type_), names)
-    row = names["Row"]
+    exec(source.format(request.param), names)
+    return names["Row"]
 
+
+def test_a_type_that_only_type_checkers_can_evaluate_stops_no_start(tars_fleet: InMemoryFleet, row: type) -> None:
     class App(Settings, service="app"):
         row_type: type[row] | None = None
         rate: int = 1
 
     tars_fleet.join(App())
     assert tars_fleet.push("app", {"rate": 2}).applied
+
+
+def test_a_type_that_only_type_checkers_can_evaluate_is_not_guessed(row: type) -> None:
+    assert set(map(unwrap, annotations_of(row).values())) == {Unresolved}
 
 
 def test_unhashable_metadata_hides_no_type(tars_fleet: InMemoryFleet) -> None:
