@@ -7,6 +7,7 @@ import pytest
 
 from tars_settings import Fleet
 from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ROLLOUT_FOLDERS, ReleasedFleet, read_fleet
+from tests.compatibility.releases import releases_since
 from tests.compatibility.settings import SttSettings, SttSettingsWithQuotas
 from tests.support.command_line import Person
 
@@ -95,9 +96,10 @@ def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[
         (ROLLOUT_FOLDERS[8], "c771fa37", (17279412, 17279414)),
         (ROLLOUT_FOLDERS[9], "8c62c509", (17279445, 17279448)),
         (ROLLOUT_FOLDERS[10], "59f3677f", (17279411, 17279413)),
+        (ROLLOUT_FOLDERS[11], "b6cc0273", (17279455, 17279457)),
     ],
     indirect=["fleet"],
-    ids=["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0", "0.15.0"],
+    ids=releases_since("0.5.0"),
 )
 def test_a_stored_rollout_keeps_its_stages_and_its_outcome(
     fleet: ReleasedFleet, rollout_id: str, epochs: tuple[int, int], source: str

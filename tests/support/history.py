@@ -20,6 +20,7 @@ COMMITS = {
     "0.13.0": "1d24d97",
     "0.14.0": "70c6b77",
     "0.15.0": "0b58413",
+    "0.16.0": "4ac4386",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
