@@ -79,3 +79,13 @@ def test_a_rollout_has_the_note_while_it_bakes_and_once_it_has_completed(
     body = {"scope": "app", "values": {"rate": 2}, "canary": ["kitchen"], "bake_s": bake_s}
     httpx.post(f"{address}/api/rollout", json=body).raise_for_status()
     expect(tab.locator(part)).to_contain_text(PAGE_NOTE)
+
+
+def test_an_aborted_rollout_keeps_the_note(tars_fleet: InMemoryFleet, address: str, tab: Page) -> None:
+    tab.goto(f"{address}/#app")
+    body = {"scope": "app", "values": {"rate": 2}, "canary": ["kitchen"], "bake_s": 600}
+    httpx.post(f"{address}/api/rollout", json=body).raise_for_status()
+    expect(tab.locator(".rollout-outcome")).to_contain_text(PAGE_NOTE)
+    (rollout,) = tars_fleet.snapshot().rollouts()
+    tars_fleet.abort_rollout("app", rollout.id)
+    expect(tab.locator(".rollout-failure")).to_contain_text(PAGE_NOTE)
