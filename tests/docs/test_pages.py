@@ -32,6 +32,16 @@ CELERY_QUEUE = """"filesystem://", changes={
     "broker_transport_options": {"data_folder_in": "/home/ann/queue", "data_folder_out": "/home/ann/queue"}
 }"""
 """A queue that needs no server."""
+SKIPPING_CLOCK = """
+import os, time, types
+from dotenv import dotenv_values
+from tars_settings.connection.runtime import Runtime, use_runtime
+
+clock = types.SimpleNamespace(time=time.time, monotonic=lambda: time.monotonic() + 600 * os.path.exists("later"))
+runtime = use_runtime(dotenv_values(".env")["TARS_SETTINGS_BROKER"], Runtime(clock=clock))
+runtime.__enter__()
+"""
+"""A worker that imports this module is ten minutes older once the file `later` exists."""
 
 
 @pytest.mark.timeout(240)
@@ -61,6 +71,9 @@ def test_a_reader_can_follow(page: Path, section: str, tmp_path: Path, monkeypat
         }
         if os.geteuid() == 0:  # Otherwise mosquitto becomes a user that cannot read the directory.
             replacements["allow_anonymous true"] = "allow_anonymous true\nuser root"
+        if "$ sleep 600" in page.read_text():
+            (tmp_path / "skipping_clock.py").write_text(SKIPPING_CLOCK)
+            replacements |= {"sleep 600": "touch later", "# listen.py": "import skipping_clock"}
         with Reader(tmp_path, replacements) as reader:
             if "$ tars-settings init" not in page.read_text():
                 # Guides continue with the fleet and the worker of the first page.
