@@ -16,6 +16,7 @@ from msgspec import UNSET
 from pydantic_core import PydanticUndefined
 from pydantic_settings import BaseSettings
 
+from tars_settings.cli.compat_check.dotenv_files import select_entries
 from tars_settings.protocol.merge import Assignment, overlay
 from tars_settings.protocol.names import overlap, top_level_field
 from tars_settings.protocol.query import LocalInput
@@ -187,21 +188,22 @@ def _unvalidated(model: type[Settings], name: str, values: Mapping[str, Any]) ->
 @contextmanager
 def _as_on_worker(model: type[Settings], keyed: Sequence[tuple[str, LocalInput]]) -> Iterator[None]:
     """Replace this host's environment, dotenv files, secrets directories and command line with a worker's."""
-    configs: list[Any] = []
-    for type_ in all_types_in(model):
-        if isinstance(type_, type) and issubclass(type_, BaseSettings):
-            configs.append(type_.model_config)
+    classes = [type_ for type_ in all_types_in(model) if isinstance(type_, type) and issubclass(type_, BaseSettings)]
+    configs: list[Any] = [class_.model_config for class_ in classes]
     saved_configs = [dict(config) for config in configs]
     saved_environment = dict(os.environ)
     with TemporaryDirectory() as directory:
-        dotenv = Path(directory, ".env")
-        lines = [f"{name}={_quote(text)}\n" for name, text in _variables_from(DOTENV, keyed).items()]
-        dotenv.write_text("".join(lines), "utf-8")
+        env_files = {}
+        for number, class_ in enumerate(classes):
+            if class_ is model or class_.model_config.get("env_file"):
+                entries = _variables_from(DOTENV, select_entries(class_, model, keyed))
+                env_files[class_] = path = Path(directory, f"{number}.env")
+                path.write_text("".join(f"{name}={_quote(text)}\n" for name, text in entries.items()), "utf-8")
         try:
             os.environ.clear()
             os.environ.update(_variables_from(ENVIRONMENT, keyed))
-            for config in configs:
-                env_file = dotenv if config is model.model_config or config.get("env_file") else None
+            for class_, config in zip(classes, configs, strict=True):
+                env_file = env_files.get(class_)
                 config.update(env_file=env_file, env_file_encoding="utf-8", secrets_dir=None, cli_parse_args=None)
             yield
         finally:
