@@ -1,7 +1,7 @@
 """`override` changes what every object of a class contains, and nothing remains afterwards."""
 
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import lru_cache
 from pathlib import Path
 from queue import Queue
@@ -175,3 +175,16 @@ def test_an_object_whose_file_is_gone_disturbs_nobody(tmp_path: Path) -> None:
     with override(FileSettings, size=2):
         assert settings.model == path
     assert settings.size == 1
+
+
+def test_an_assigned_value_returns_although_an_override_of_another_class_lasts_longer() -> None:
+    class App(Settings):
+        rate: int = 1
+
+    settings = App()
+    settings.rate = 7
+    with ExitStack() as session:
+        with override(App, rate=2):
+            session.enter_context(override(SttSettings, vad_threshold=0.9))
+            assert settings.rate == 2
+        assert settings.rate == 7

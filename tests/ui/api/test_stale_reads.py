@@ -49,7 +49,7 @@ def rotated(owner: InMemoryFleet) -> Iterator[TestClient]:
     with Fleet(owner.config) as forgotten:
         finish_rotation(owner, owner.keys.rotate_read())
         wait_until(lambda: "rotated" in " ".join(forgotten.problems))
-        yield TestClient(create_app(forgotten, lambda _: "ann"))
+        yield TestClient(create_app(forgotten, lambda _: "ann", reveal_secrets=True))
 
 
 @pytest.mark.usefixtures("short_waits")
@@ -84,6 +84,12 @@ def test_reads_fail_after_a_missed_rotation(rotated: TestClient) -> None:
     assert statuses(rotated, [*HEALTH, *VALUES, "explain?scope=tts-worker@hall"]) == {400}
     assert rotated.head("/api/events").status_code == 400
     assert "TARS_SETTINGS_FLEET_KEY" in rotated.get("/api/services").json()["error"]
+
+
+def test_no_replaced_value_is_revealed_after_a_missed_rotation(rotated: TestClient) -> None:
+    response = rotated.post("/api/reveal", json={"scope": "tts-worker", "key": "volume"})
+    assert response.status_code == 400
+    assert "TARS_SETTINGS_FLEET_KEY" in response.json()["error"]
 
 
 def test_the_page_still_gets_its_state_after_a_missed_rotation(rotated: TestClient) -> None:
