@@ -19,15 +19,26 @@ class Certificate:
 
 
 class Authority:
-    """A certificate authority with its files in *directory*."""
+    """A certificate authority with its files in *directory*. With a *parent*, it is an intermediate one."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, parent: "Authority | None" = None) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self._directory = directory
         self.ca = directory / "ca.pem"
         self._key = directory / "ca.key"
         usage = "keyUsage = critical, keyCertSign, cRLSign"  # Python 3.13 requires it
-        _openssl(*_NEW_KEY, "-x509", "-subj", "/CN=test", "-addext", usage, "-keyout", self._key, "-out", self.ca)
+        names = ("-subj", "/CN=middle", "-CA", parent.ca, "-CAkey", parent._key) if parent else ("-subj", "/CN=test")
+        _openssl(*_NEW_KEY, "-x509", *names, "-addext", usage, "-keyout", self._key, "-out", self.ca)
+
+    def write_revocation_list(self, *, expired: bool) -> Path:
+        """Write a list that revokes nothing, always to the same file."""
+        config, index, path = (self._directory / name for name in ("ca.cnf", "index", "ca.crl"))
+        index.touch()
+        config.write_text(f'[ca]\ndefault_ca = own\n[own]\ndatabase = "{index}"\ndefault_md = sha256\n')
+        past = ("-crl_lastupdate", "20000101000000Z", "-crl_nextupdate", "20000102000000Z")
+        validity = past if expired else ("-crldays", "2")
+        _openssl("ca", "-config", config, "-gencrl", "-cert", self.ca, "-keyfile", self._key, *validity, "-out", path)
+        return path
 
     def issue(self, name: str = "broker", *, expired: bool = False, host: str = "IP:127.0.0.1") -> Certificate:
         """Return a new certificate for *host*, also usable for a client."""
