@@ -15,7 +15,7 @@ from typing import Literal
 from unittest.mock import patch
 
 import pytest
-from pydantic import Field, SecretStr
+from pydantic import Field, SecretStr, create_model
 
 from tars_settings import Settings
 from tars_settings.cli.app import run
@@ -200,3 +200,22 @@ def test_status_does_not_repeat_a_long_note(ann: Person, workers: Workers) -> No
     shown = unstyled(on_terminal(ann, "status", 200))
     assert ann.type("status", exit_code=1).count(f"rejects {KEY}") == 2
     assert (shown.count(f"rejects {KEY}"), shown.count("the same")) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    ("flagged", "names"),
+    [("", None), ("a", "a"), ("ab", "every setting above except c"), ("abc", "every setting above")],
+)
+def test_a_narrow_list_names_the_settings_that_need_a_restart(ann: Person, workers: Workers, flagged, names) -> None:
+    fields = {key: (str, Field(FILTERS, json_schema_extra={"restart": key in flagged})) for key in "abc"}
+    workers.join("hall", create_model("Mic", __base__=Settings, __cls_kwargs__={"service": "mic"}, **fields))
+    shown = on_terminal(ann, "list mic")
+    assert re.findall(r"Needs a restart if changed: (.*)\.", shown) == ([names] if names else [])
+
+
+def test_the_list_of_services_marks_one_that_has_stopped(ann: Person, workers: Workers) -> None:
+    live = workers.join("hall", create_model("Mic", __base__=Stt, __cls_kwargs__={"service": "mic"}))
+    assert "offline" not in on_terminal(ann, "list")
+    live.close()
+    wait_until(lambda: "1 (offline)" in on_terminal(ann, "list"))
+    assert "offline" not in ann.type("list"), "a script may parse the number"
