@@ -3,6 +3,9 @@
 PROTOCOL rule W1 normally prevents them, but clocks can be skewed, and earlier versions number pushes with a plain
 counter. Timestamps alone do not prove an inversion: a push that was made with knowledge of another is the later one,
 whatever the clocks said.
+
+A push from a fast clock wins unnoticed, because it has the later date. Whoever receives it must exceed its revision, so
+their revisions run ahead too, and can beat a later push by an operator who is cut off. That inversion is reported.
 """
 
 import math

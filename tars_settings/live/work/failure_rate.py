@@ -7,6 +7,8 @@ There is a problem in two cases:
 - Units have failed in a row, over at least ten seconds: three for each 10% of that share, and at least three.
 
 It clears a minute after the last such failure, once a success or a push has followed. Silence is no recovery.
+
+A unit that succeeds after its timeout is a failure, but ends a streak: the service is slow rather than down.
 """
 
 from tars_settings.live.work.shared_counts import WINDOW_S, Window

@@ -6,6 +6,8 @@ counterpart only on positive evidence that the push does not concern it. There a
 - An immutable field that the class's code looks at is *pinned*: the settings are validated again with it, so that
   whatever is derived from it follows.
 - Any other value is set after validation. Validators therefore never get hold of an object that is in use.
+
+When it is unclear whether a value is derived or generated, the same input is validated twice and the results compared.
 """
 
 import weakref
