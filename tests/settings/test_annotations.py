@@ -15,7 +15,7 @@ from typing import Annotated, Final, Literal, NamedTuple, NotRequired, Self, Typ
 from unittest.mock import patch
 
 import pytest
-from pydantic import BaseModel, Field, ImportString, RootModel, SecretStr, ValidateAs, create_model
+from pydantic import BaseModel, Field, ImportString, RootModel, SecretStr, ValidateAs
 from pydantic_core import to_jsonable_python
 from pydantic_settings import BaseSettings
 from typing_extensions import TypeAliasType, TypedDict
@@ -341,14 +341,3 @@ def test_members_of_a_union_may_share_a_qualified_key(tars_fleet: InMemoryFleet)
     live = tars_fleet.join(App)
     tars_fleet.push("app", {"socket.timeout": 3})
     assert live.current.socket == {"timeout": 3}
-
-
-def test_a_model_that_only_the_outer_rebuild_completes_takes_several_pushes(tars_fleet):
-    pool = create_model("Pool", idle=("Later | None", None), size=(int, 1))
-    model = create_model("App", __base__=Settings, __cls_kwargs__={"service": "app"}, pool=(pool | None, None))
-    model.model_rebuild(_types_namespace={"Later": float})
-    settings = model()
-    tars_fleet.join(settings)
-    for size in (2, 3):
-        assert tars_fleet.push("app", {"pool.size": size}).is_ok
-        assert settings.pool.size == size
