@@ -9,7 +9,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.live.live import Live
+from tars_settings.protocol.names import Topics
 from tests.long import broker_checks
 from tests.long.broker_checks import (
     RECOVERY_TIMEOUT_S,
@@ -24,6 +26,7 @@ from tests.support.large_reads import check_large_reads, is_broker_late
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
 from tests.support.port_ranges import free_port
 from tests.support.servers import refuse_mqtt_5
+from tests.support.shared_broker import publish_all, wait_for_replication
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
@@ -208,9 +211,17 @@ def test_a_fleet_grows_onto_a_cluster_with_one_dns_name(
         computers = new_fleet(broker.url)
         computers.push(0.6)
         with computers.operate() as fleet:
-            backup = fleet.export()
+            backup, prefix = fleet.export(), fleet.config.prefix
+        trust_topic = Topics(prefix).trust
+        trust = broker.retained()[trust_topic]
+    nodes = BrokerAddress.parse("mqtt://" + ",".join(f"{node.host}:{node.port}" for node in cluster))
+    # NATS can store the trust document too late for the read that restores it, which then times out.
+    publish_all(nodes.hosts[0], prefix, {trust_topic: trust})
+    wait_for_replication(nodes, prefix)
+
     url = f"mqtt://brokers.example:{cluster[0].port}"
     with computers.operate(url, backup=backup) as fleet:
         assert [push.epoch for push in fleet.history("stt-worker")] == [1]
+    wait_for_replication(nodes, prefix)
     workers = [computers.start_worker(name) for name in ("kitchen", "hall", "attic")]
     assert has_value(0.6, *workers)()
