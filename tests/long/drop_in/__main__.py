@@ -19,6 +19,7 @@ PROJECT = Path(__file__).parents[3]
 OUTPUT_FILE = "output.txt"
 MASKED = "errors do not show values of names that the class does not have: they can be secrets of other programs"
 EXCEPTIONS = {
+    "tests/test_settings.py::test_dotenv_empty_extra_value_forbid": MASKED,
     "tests/test_settings.py::test_dotenv_extra_forbid": MASKED,
     "tests/test_settings.py::test_dotenv_extra_forbid_similar_complex_fields": MASKED,
     "tests/test_settings.py::test_dotenv_extra_forbid_similar_union_complex_fields": MASKED,
