@@ -2,10 +2,12 @@
 
 import random
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from itertools import count
 
+from pydantic import BaseModel
 from pydantic.alias_generators import to_camel
+from pydantic_settings import BaseSettings
 
 from tests.model.generated.declarations import (
     TAG,
@@ -123,16 +125,30 @@ def generate_shape(seed):
 
 def _to_arguments(root, model, pushed, environment):
     """Return the arguments with which the plain class has the pushed values."""
-    if PARTIAL_UPDATE in root.config:
-        root = _with_explicit_defaults(root, environment)
-    else:
+    if PARTIAL_UPDATE not in root.config:
         root = _without_defaults(root, environment)
+    elif _partial_update_sets_all_fields():
+        root = _with_explicit_defaults(root, environment)
     arguments = root.merge(None, overlay(pushed, environment)).arguments
     return {name: evaluate(model, code) for name, code in root.render_arguments(arguments).items()}
 
 
+@cache
+def _partial_update_sets_all_fields():
+    """Return whether a variable makes all fields of the default around it count as set, as before version 2.17."""
+
+    class Section(BaseModel):
+        given: int = 1
+        other: int = 1
+
+    class Plain(BaseSettings, nested_model_default_partial_update=True):
+        probed_section: Section = Section()
+
+    return "other" in Plain(probed_section={"given": 2}).probed_section.model_fields_set
+
+
 def _with_explicit_defaults(root, environment):
-    """With partial updates, a variable makes all fields of the default around it count as set."""
+    """Make all fields of the default around a variable count as set."""
     fields = dict(root.fields)
     for name in environment:
         model, arguments, _ = fields[name].default
