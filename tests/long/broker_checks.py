@@ -70,9 +70,9 @@ class Computers:
         wait_for_servers(FleetConfig.from_env())
         return join(SttSettings)
 
-    def operate(self, url: str = "", **options: Any) -> Fleet:
-        """Return the operator's side."""
-        self._switch_to("operator", url)
+    def operate(self, url: str = "", name: str = "operator", **options: Any) -> Fleet:
+        """Return the operator's side, on the computer with this name."""
+        self._switch_to(name, url)
         wait_for_servers(FleetConfig.from_env())
         return Fleet(**options)
 

@@ -220,7 +220,8 @@ def test_a_fleet_grows_onto_a_cluster_with_one_dns_name(
     wait_for_replication(nodes, prefix)
 
     url = f"mqtt://brokers.example:{cluster[0].port}"
-    with computers.operate(url, backup=backup) as fleet:
+    # The first computer would restore the push from its cache, even without the backup.
+    with computers.operate(url, name="new-laptop", backup=backup) as fleet:
         assert [push.epoch for push in fleet.history("stt-worker")] == [1]
     wait_for_replication(nodes, prefix)
     workers = [computers.start_worker(name) for name in ("kitchen", "hall", "attic")]
