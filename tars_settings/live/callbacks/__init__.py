@@ -1,5 +1,7 @@
 """The callbacks of `Live.on_change`.
 
 - `callback`: the thread that calls one, and the problems that it reports.
+- `outcomes`: which pushes a callback has yet to finish, and which it has failed on.
 - `triggered_calls`: making an acknowledgement wait for the calls that its push has triggered.
+- `pool_forks`: telling gunicorn's pool processes from the processes that a callback starts.
 """

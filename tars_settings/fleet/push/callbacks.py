@@ -1,0 +1,76 @@
+"""What has become of the `on_change` callbacks that a push has triggered (H2).
+
+A callback has succeeded, has failed, or has not finished as far as we know. Only a reported failure fails the push.
+"""
+
+from collections.abc import Iterable
+from operator import attrgetter
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from tars_settings.fleet.observer.observer import Departure
+from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.status import Refusal
+
+
+class Calls(NamedTuple):
+    """The calls for one push that have not succeeded, sorted by worker."""
+
+    failed: tuple[WorkerKey, ...]
+    running: tuple[WorkerKey, ...]
+    interrupted: tuple[WorkerKey, ...]
+    """Those whose process went offline before they ended, without reporting a crash."""
+
+
+def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: Iterable[Departure]) -> Calls:
+    """Return what the processes of a scope have last reported about a push, including those that have left since."""
+
+    def select(worker: Worker, calls: Iterable[Refusal]) -> list[WorkerKey]:
+        return [
+            WorkerKey(worker.name, "", call.message) for call in calls if (call.scope, call.epoch) == (scope, epoch)
+        ]
+
+    failed: list[WorkerKey] = []
+    running: list[WorkerKey] = []
+    interrupted: list[WorkerKey] = []
+    gone = {(departure.worker.name, departure.worker.status.run): departure for departure in departures}
+    online_names = set()
+    for worker in workers:
+        if worker.is_online:
+            online_names.add(worker.name)
+            gone.pop((worker.name, worker.status.run), None)  # It has reconnected, and reports for itself again.
+            failed += select(worker, worker.status.failed)
+            running += select(worker, worker.status.running)
+    for departure in gone.values():
+        if departure.crash:
+            continue  # The result lists a crash as a failure of its own.
+        interrupted += select(departure.worker, departure.worker.status.running)
+        if departure.worker.name not in online_names:  # Otherwise a restart may have repaired the failure.
+            failed += select(departure.worker, departure.worker.status.failed)
+    return Calls(_sort(failed), _sort(running), _sort(interrupted))
+
+
+def _sort(calls: Iterable[WorkerKey]) -> tuple[WorkerKey, ...]:
+    return tuple(sorted(dict.fromkeys(calls), key=attrgetter("worker")))
+
+
+def update_calls(result: PushResult, latest: PushResult) -> PushResult:
+    """Return an acknowledged *result* with what the *latest* one says about its running callbacks.
+
+    Nothing else is updated. Otherwise the longer wait would fail a good push whenever a worker that has finished loses
+    its link, or another operator pushes.
+    """
+    loading = {call.worker for call in result.running}
+    failed = tuple(failure for failure in latest.failed if failure.worker in loading)
+    failed_names = {failure.worker for failure in failed}
+    # A worker whose status is stale or older than the push has not said how its callback ended.
+    unheard = {*latest.waiting, *latest.offline} - {call.worker for call in latest._interrupted} - failed_names
+    return replace(
+        result,
+        applied=tuple(name for name in result.applied if name not in failed_names),
+        failed=failed,
+        running=_sort([*latest.running, *(call for call in result.running if call.worker in unheard)]),
+        _interrupted=latest._interrupted,
+    )
