@@ -21,6 +21,7 @@ COMMITS = {
     "0.14.0": "70c6b77",
     "0.15.0": "0b58413",
     "0.16.0": "4ac4386",
+    "0.17.0": "ea1ae04",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
