@@ -1,0 +1,112 @@
+"""A pool process that is forked during a load gets the new model. A process that the callback starts does not load."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.integrations.servers import TIMEOUT_S, kill_group
+from tests.support import slow_loads
+from tests.support.port_ranges import free_port
+from tests.support.slow_loads import has_begun, hold, loaded, release
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.posix, pytest.mark.timeout(240), pytest.mark.usefixtures("slow_loads")]
+
+WSGI = """
+from tars_settings.integrations.wsgi import SettingsMiddleware
+
+app = SettingsMiddleware(lambda environ, start_response: [], live)
+live.on_change(callback, "model", immediate=True)
+"""
+CELERY = """
+from celery import Celery
+from tars_settings.integrations.celery import connect_signals
+
+folders = {"data_folder_in": "queue", "data_folder_out": "queue"}
+app = Celery(broker="filesystem://", broker_transport_options=folders)
+live.on_change(callback, "model")
+connect_signals(live)
+"""
+HEAD = """
+import multiprocessing, os, threading
+from pathlib import Path
+from tars_settings import join
+from slow_loads import Stt, swap_model
+
+live = join(Stt)
+os.register_at_fork(after_in_child=lambda: Path(f"{os.getpid()}.child").touch())
+
+def start_helper():
+    multiprocessing.get_context("fork").Process(target=threading.Event().wait).start()
+
+def callback(change):
+    with open("calls", "a") as file:
+        print(os.getpid(), change.new.model, file=file)
+    if change.new.model == "forks" and not multiprocessing.parent_process():
+        start_helper()
+        thread = threading.Thread(target=start_helper)
+        thread.start()
+        thread.join()
+    swap_model(change)
+"""
+
+
+def children():
+    return {int(path.stem) for path in Path().glob("*.child")}
+
+
+def online_count(operator):
+    return sum(worker.is_online for worker in operator.workers("stt"))
+
+
+@pytest.fixture(params=["gunicorn", "celery"])
+def server(request, operator, tmp_path):
+    """A main process with a pool of one."""
+    shutil.copy(slow_loads.__file__, ".")
+    Path("queue").mkdir()
+    Path("gunicorn.conf.py").write_text("from tars_settings.integrations.gunicorn import worker_abort, worker_exit")
+    if request.param == "gunicorn":
+        Path("app.py").write_text(HEAD + WSGI)
+        arguments = f"app:app --preload --bind 127.0.0.1:{free_port()}"
+    else:
+        Path("app.py").write_text(HEAD + CELERY)
+        arguments = "-A app worker --concurrency 1"
+    command = [sys.executable, "-m", request.param, *arguments.split()]
+    variables = os.environ | {"XDG_RUNTIME_DIR": str(tmp_path)}  # for gunicorn's control socket
+    with ExitStack() as stack:
+        process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, start_new_session=True)
+        stack.callback(kill_group, process)
+        wait_until(lambda: online_count(operator) == 2, TIMEOUT_S)
+        yield process
+
+
+def test_a_pool_process_that_is_forked_during_a_load_loads_the_new_model(operator, server):
+    (first,) = children()
+    hold("base")
+    push = operator.push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
+    os.kill(first, signal.SIGKILL)
+    wait_until(lambda: len(children()) == 2, TIMEOUT_S)
+    (replacement,) = children() - {first}
+    wait_until(lambda: f"{replacement} base" in Path("calls").read_text(), TIMEOUT_S)
+    wait_until(lambda: len(operator.follow_push("stt", push.epoch).running) == 2, TIMEOUT_S)
+    release("base")
+    wait_until(lambda: not operator.follow_push("stt", push.epoch).running, TIMEOUT_S)
+    assert loaded(replacement) == ["base"]
+
+
+def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, server):
+    (pool_process,) = children()
+    hold("forks")
+    operator.push("stt", {"model": "forks"}, timeout_s=TIMEOUT_S)
+    wait_until(lambda: has_begun("forks") and online_count(operator) == 1 + len(children()) >= 4, TIMEOUT_S)
+    release("forks")
+    helpers = children() - {pool_process}
+    operator.push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
+    wait_until(lambda: all(map(loaded, helpers)), TIMEOUT_S)
+    assert {tuple(loaded(helper)) for helper in helpers} == {("base",)}
