@@ -98,6 +98,13 @@ def may_be_running(worker: Worker) -> bool:
     return is_frozen(worker.status) or not has_reported_exit(worker)
 
 
+def running_callbacks(worker: Worker) -> list[str]:
+    """Return the name of each callback that a worker is still running. Nothing is known of an offline worker's."""
+    if not worker.is_online:
+        return []
+    return list(dict.fromkeys(call.message for call in worker.status.running))
+
+
 def has_received(worker: Worker, journals: Iterable[Journal]) -> bool:
     """Return whether a worker has applied all the journals, ignoring those that this version cannot interpret."""
     return {journal.id for journal in journals if journal.is_used}.issubset(worker.status.journals)
