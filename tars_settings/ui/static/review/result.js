@@ -2,11 +2,13 @@
 
 import { diff } from "../common/diff.js";
 import { button, focusAfter, h, paragraphs, quietButton } from "../common/dom.js";
+import { count } from "../common/text.js";
 import { dismissPush, here, model, planUndo, rolloutOf, undo } from "../state/model.js";
 import { impactItem, previewDiff, previewImpact } from "./preview.js";
 
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
 const FOUND = "The server's response was lost, but the history shows that the change was pushed.";
+const UNFINISHED = "The old values may stay in use until the callback ends, and it can still fail.";
 
 /** Close the result of the last push and the rollback confirmation. */
 export function closePanels() {
@@ -16,15 +18,46 @@ export function closePanels() {
 }
 
 /**
+ * Return whether a worker went offline before its callback for a push ended.
+ * @param {import("../state/model.js").Push} push
+ */
+const isInterrupted = ({ answers = [] }) => answers.some(({ kind }) => kind === "interrupted");
+
+/**
+ * Return the number of workers whose callbacks will decide the outcome of a push. 0 if it already has a problem.
+ * @param {import("../state/model.js").Push} push
+ */
+function countAwaited(push) {
+  const { error, is_ok: isOk, running = [] } = push;
+  if (error || !isOk || isInterrupted(push)) return 0;
+  return new Set(running.map(({ worker }) => worker)).size;
+}
+
+/**
+ * Return the classes of a result's panel. A callback that has failed or not ended must not get the colour of success.
+ * @param {import("../state/model.js").Push} push
+ */
+function panelClass(push) {
+  if (push.failed?.length) return "panel failed";
+  if (isInterrupted(push)) return "panel interrupted";
+  if (push.running?.length) return "panel running";
+  return "panel";
+}
+
+/**
  * Return a short summary of a push's result.
  * @param {import("../state/model.js").Push} push
  */
-export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary, isDismissed, undone }) {
+export function resultTitle(push) {
+  const { scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary, isDismissed, undone } = push;
   if (isDismissed) return "";
+  const awaited = countAwaited(push);
   const title = () => {
     if (isUnanswered && !isStored) return "No response";
     if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
     if (canary) return isStored ? `Rollout started on ${canary[0]}` : "Starting the rollout…";
+    // The summary counts these workers as having applied the push, which would read as success.
+    if (awaited > 0) return `Waiting for a callback on ${count(awaited, "worker")}…`;
     return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
   };
   if (undone) return `Rollback of revision ${undone} of ${scope}: ${title()}`;
@@ -43,13 +76,16 @@ export function pushResult(push) {
   const failure = (epoch && push.message) || error;
   const isSettled = !isRunning && !error;
   const lines = [...impact.filter((line) => line.is_problem), ...impact.filter((line) => isSettled && !line.is_problem)];
-  return h("section", { key: "result", id: "result", class: "panel", tabindex: -1, "aria-label": "Last push" },
+  const isAwaited = countAwaited(push) > 0;
+  return h("section", { key: "result", id: "result", class: panelClass(push), tabindex: -1, "aria-label": "Last push" },
     h("h2", {}, resultTitle(push)),
     isRunning && waiting.length > 0
       && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
+    isAwaited && h("progress", { key: "callbacks", "aria-label": "Callbacks" }),
     !error && entry && diff(entry.diff),
     paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), failure], "error"),
     lines.length > 0 && h("ul", { class: "impact" }, lines.map((line) => impactItem(line, scope))),
+    isAwaited && paragraphs([UNFINISHED], "soft"),
     isSettled && paragraphs(warnings),
     !isRunning && h("div", { class: "actions" },
       !push.canary && !push.undone && entry?.is_in_force && button("Roll back", () => planUndo(entry)),
