@@ -6,11 +6,13 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
 from tars_settings import Fleet, Settings
 from tars_settings.protocol.status import Refusal, Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, invent_worker
+from tests.support.invented_reports import report_as
 from tests.support.runtimes import SetRuntime
 from tests.support.speech_worker import Loader, Speech
 from tests.support.waiting import wait_until
@@ -155,7 +157,10 @@ def test_only_the_pushed_part_is_concerned(
 ) -> None:
     board.begin_load("stt", {"voices.en": "amy"})
     board.finish_load()
-    board.fail_load("stt", values, force=True)
+    epoch = board.begin_load("stt", values, force=True)
+    assert [warnings_of(ann, "get", "stt", key) for key in (*concerned, other)] == [RUNNING, RUNNING, ""]
+    board.loader.fail()
+    board.wait_for("failed", "stt", epoch)
     assert [warnings_of(ann, "get", "stt", key) for key in concerned] == [FAILED, FAILED]
     assert warnings_of(ann, "get", "stt", other) == ""
 
@@ -173,6 +178,17 @@ def test_a_failure_outlasts_a_new_revision_of_the_same_value(ann: Person, board:
     board.fleet.push("stt", {"model": "cut"}, for_s=3600)
     assert board.loader.model == "tiny"
     assert warnings_of(ann, "get", "stt", "model") == FAILED
+
+
+def test_an_older_worker_reports_only_the_first_revision_of_a_value_that_has_failed(ann: Person, board: Board) -> None:
+    epoch = board.begin_load("stt", {"model": "base"})
+    board.finish_load()
+    board.fleet.push("stt", {"model": "base"}, for_s=3600)
+    (worker,) = board.fleet.workers("stt")
+    failure = Refusal("stt", epoch, message="callback load raised OSError")
+    report_as(board.fleet, "stt", "old", replace(worker.status, failed=(failure,), run="old"))
+    board.fleet.refresh()
+    assert warnings_of(ann, "get", "stt", "model") == f"An older value may be in use on stt@old: {failure.message}.\n"
 
 
 @pytest.mark.parametrize("for_s", [0, 3600], ids=["unset", "cancellation"])
