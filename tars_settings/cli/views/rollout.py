@@ -13,10 +13,11 @@ from tars_settings.cli.views.common import format_cell
 from tars_settings.durations import format_duration
 from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
+from tars_settings.fleet.push import WorkerKey
 from tars_settings.fleet.rollout import StageWork, format_work, is_untested
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import is_canary
-from tars_settings.text import plural
+from tars_settings.text import list_names, plural
 
 BAR_WIDTH = 24
 MIN_BAR_WIDTH = 6
@@ -49,10 +50,16 @@ def describe_rollout(snapshot: FleetSnapshot, rollout: Rollout) -> dict[str, Any
 
 
 def format_stages(
-    rollout: Rollout, now_unix_s: float, bake_left_s: float | None, stream: TextIO, work: Sequence[StageWork] = ()
+    rollout: Rollout,
+    now_unix_s: float,
+    bake_left_s: float | None,
+    stream: TextIO,
+    work: Sequence[StageWork] = (),
+    awaited: Sequence[WorkerKey] = (),
 ) -> list[Line]:
     """Return one line per stage. *bake_left_s* is None while the running stage is not baking.
 
+    *awaited* are the callbacks that have outlasted the bake time.
     Symbols and a bar appear only on a terminal. The bar takes only the space that is left.
     """
     names = [stage.scope.partition("@")[2] or "all" for stage in rollout.stages]
@@ -70,7 +77,9 @@ def format_stages(
             Span(f"{name:{name_width}}  ", look.name_style),
             Span(f"{count:{count_width}}  ", "warning" if is_short_of_workers else look.name_style),
         )
-        if stage.state == "running" and bake_left_s is not None:
+        if stage.state == "running" and awaited:
+            progress = styled(f"waiting for {format_callbacks(awaited)}", look.text_style)
+        elif stage.state == "running" and bake_left_s is not None:
             progress = _format_baking(rollout, bake_left_s, stream, used_width=len(str(start)))
         elif stage.state in ("done", "aborted") and stage.scope in work_by_scope:
             progress = _format_tested(stage, rollout, work_by_scope[stage.scope])
@@ -82,6 +91,11 @@ def format_stages(
         if stage.state == "pending":
             next_start_unix_s += rollout.bake_s
     return lines
+
+
+def format_callbacks(calls: Sequence[WorkerKey]) -> str:
+    """Return the first callback with its worker, and the number of the others."""
+    return list_names([f"{call.message} on {call.worker}" for call in calls], 1)
 
 
 def _is_unicode_terminal(stream: TextIO) -> bool:

@@ -1,7 +1,7 @@
 """Running canary rollouts: applying new values to some groups before the whole service receives them.
 
-`runner` has the sequence of stages, and `canaries` pushes and monitors them. `verdict` judges the work that they
-have done. Reading the state of a rollout belongs to `history.rollouts`.
+`runner` has the sequence of stages, and `canaries` pushes and monitors them. `loads` follows their callbacks,
+and `verdict` judges the work that they have done. Reading the state of a rollout belongs to `history.rollouts`.
 """
 
 from tars_settings.fleet.rollout.ending import find_rollout, plan_abort

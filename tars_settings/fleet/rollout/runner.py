@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.rollouts import Rollout
@@ -124,7 +125,8 @@ class Runner:
         for stage in range(len(self._plan.groups)):
             self._start_stage(stage)
             earlier_work = self._work
-            problems = self._canaries.watch(self._plan.bake_s, self._report)
+            problems = self._canaries.watch(self._plan.bake_s, self._report_bake)
+            self._update_running()
             if self._work != earlier_work:
                 self._report(None)  # Before the next push, so that a display that follows pushes has the counts.
             if problems:
@@ -139,6 +141,15 @@ class Runner:
         if result.is_stored:
             self._latest = result
             self._report(None)
+
+    def _update_running(self) -> None:
+        """Replace the callbacks that were running when the stage was acknowledged with those that it waits for now."""
+        assert self._latest
+        self._latest = replace(self._latest, running=self._canaries.running)
+
+    def _report_bake(self, bake_left_s: float) -> None:
+        self._update_running()
+        self._report(bake_left_s)
 
     def _report(self, bake_left_s: float | None) -> None:
         assert self._latest
