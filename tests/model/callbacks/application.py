@@ -1,0 +1,141 @@
+"""Workers whose callbacks block until the test ends them, and that record what they have really loaded."""
+
+import sys
+import threading
+import traceback
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from tars_settings import Settings
+from tars_settings.live.watch import Watch
+from tests.support.waiting import wait_until
+
+DEFAULT = "a"
+
+
+class AppSettings(Settings, service="app"):
+    model: str = DEFAULT
+    voice: str = DEFAULT
+    theme: str = DEFAULT
+
+
+KEYS = tuple(AppSettings.model_fields)
+
+
+class LoadError(Exception):
+    pass
+
+
+@dataclass(eq=False)
+class Call:
+    values: dict
+    """The watched values that the callback was given."""
+    thread: threading.Thread
+    raises: bool = False
+    may_end: threading.Event = field(default_factory=threading.Event)
+    has_ended: bool = False
+
+
+class Loader:
+    """A callback that watches *keys*, or all settings if there are none."""
+
+    def __init__(self, name, keys, live):
+        self.name = self.__qualname__ = name
+        self.keys = keys or KEYS
+        self.loaded = {}
+        """The values of the last call that has returned."""
+        self.calls = []
+        self._arguments = keys
+        self._live = live
+        self._first_thread = None
+        self._is_closed = False
+
+    def __call__(self, change):
+        call = Call(self._select(change.new), threading.current_thread())
+        self.calls.append(call)
+        if not self._is_closed:
+            call.may_end.wait()
+        call.has_ended = True
+        if call.raises:
+            raise LoadError
+        self.loaded = call.values
+
+    @property
+    def running(self):
+        """The call that has not ended, if there is one."""
+        return next((call for call in self.calls if not call.has_ended), None)
+
+    @property
+    def last_ended(self):
+        """The last call that has ended, if there is one."""
+        return next((call for call in reversed(self.calls) if call.has_ended), None)
+
+    def start(self):
+        """Register the callback, and return once its first load is running."""
+        self._first_thread = threading.Thread(target=self._load_first, daemon=True)
+        self._first_thread.start()
+        wait_until(lambda: self.calls)
+
+    def end_call(self, *, raises):
+        """End the running call, and block until the library has seen its outcome."""
+        call = self.running
+        call.raises = raises
+        call.may_end.set()
+        if call.thread is self._first_thread:
+            call.thread.join()
+        else:
+            wait_until(lambda: self.calls[-1] is not call or _awaits_change(call.thread))
+
+    def wait_for_due_call(self):
+        """Block until a call is running, unless the last one was given the current values."""
+        wait_until(lambda: self.running or self.calls[-1].values == self._select(self._live.current))
+
+    def close(self):
+        """Let all calls return, so that no thread outlives its worker."""
+        self._is_closed = True
+        for call in self.calls:
+            call.may_end.set()
+
+    def _load_first(self):
+        with suppress(LoadError):
+            self._live.on_change(self, *self._arguments, immediate=True)
+
+    def _select(self, settings):
+        return {key: getattr(settings, key) for key in self.keys}
+
+
+def _awaits_change(thread):
+    """Return whether a callback's thread is between calls. The worker's status must not be the test's evidence."""
+    frames = traceback.walk_stack(sys._current_frames()[thread.ident])
+    return any(frame.f_code is Watch.__next__.__code__ for frame, _ in frames)
+
+
+@dataclass
+class Host:
+    instance: str
+    groups: tuple[str, ...]
+    callbacks: dict
+    """The keys that each callback watches, by its name."""
+
+    def __post_init__(self):
+        self.name = f"app@{self.instance}"
+        self.live = None
+        self.loaders = {}
+
+    @property
+    def values(self):
+        return self.live.current.model_dump()
+
+    def start(self, fleet):
+        """Start or restart the worker, and return once the first load of each callback is running."""
+        self.stop()
+        self.live = fleet.join(AppSettings, instance=self.instance, groups=self.groups)
+        self.loaders = {name: Loader(name, keys, self.live) for name, keys in self.callbacks.items()}
+        for loader in self.loaders.values():
+            loader.start()
+
+    def stop(self):
+        if self.live:
+            self.live.close()
+        for loader in self.loaders.values():
+            loader.close()

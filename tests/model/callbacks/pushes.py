@@ -1,0 +1,51 @@
+"""The model's record of a push: which of its values each worker uses, and since when."""
+
+from tars_settings.protocol.temporary import CANCEL_TTL_S
+
+
+class Push:
+    """A revision that has just reached the workers. *values_before* has what each of them held until then."""
+
+    def __init__(self, stored, hosts, values_before):
+        self.scope, self.epoch = stored.scope, stored.epoch
+        self.keys = {*stored.values, *stored.unset}
+        self.is_cancellation = stored.for_s == CANCEL_TTL_S
+        """Whether it only ends temporary overrides. Workers never use its values."""
+        self.is_temporary = stored.for_s > CANCEL_TTL_S
+        self.has_expired = False
+        self.values = {}
+        """By worker. For a removed key, it is the value that the worker has used instead."""
+        self.changed = {}
+        """By worker, the keys that this push has changed in the running process."""
+        self.used = {}
+        """By worker, the keys that had these values after the push, or at the later start of the process."""
+        self.kept = {}
+        """By worker, those of the `used` keys that have not changed since."""
+        self.retried_calls = []
+        """The last call that had ended before this push, of each callback that was running again."""
+        assigned = {} if self.is_cancellation else stored.values
+        for host in hosts:
+            self.values[host.name] = {key: host.values[key] for key in self.keys} | assigned
+            self.record_start(host)
+            self.changed[host.name] = {key for key in self.keys if host.values[key] != values_before[host.name][key]}
+            self.retried_calls += [loader.last_ended for loader in host.loaders.values() if loader.running]
+
+    def __str__(self):
+        return f"revision {self.epoch} of {self.scope}"
+
+    def record_start(self, host):
+        self.changed[host.name] = set()
+        self.used[host.name] = self.held_keys(host)
+        self.kept[host.name] = self.held_keys(host)
+
+    def record_values(self, host):
+        self.kept[host.name] &= self.held_keys(host)
+
+    def held_keys(self, host):
+        """Return the keys for which a worker holds this push's value now."""
+        if self.has_expired:
+            return set()
+        return {key for key, value in self.values[host.name].items() if host.values[key] == value}
+
+    def watched_values(self, host, loader):
+        return {key: value for key, value in self.values[host.name].items() if key in loader.keys}

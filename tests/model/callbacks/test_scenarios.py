@@ -1,0 +1,54 @@
+"""Short histories: those that random ones seldom reach, and one for each excused deviation."""
+
+import pytest
+
+from tests.model.callbacks.history import TTL_S, open_history
+from tests.model.callbacks.limits import Limit
+
+PUSH = ("push", "app", {"model": "b"})
+TEMPORARY_PUSH = ("push", "app", {"model": "b"}, TTL_S)
+LOAD = ("end_all_calls",)
+FAIL = ("end_all_calls", ["attic", "hall", "kitchen"])
+
+SCENARIOS = {
+    "a loading value under a new revision": [PUSH, TEMPORARY_PUSH, FAIL],
+    "a failed value under a new revision": [PUSH, FAIL, TEMPORARY_PUSH],
+    "a removal that leaves a failed value": [
+        PUSH,
+        FAIL,
+        ("push", "app@attic", {"model": "b"}),
+        ("unset", "app@attic", "model"),
+    ],
+    "a retry behind its rollback": [PUSH, FAIL, ("roll_back", "app"), PUSH, LOAD],
+    "a first load that fails": [PUSH, LOAD, ("restart", "hall"), FAIL],
+    "a restart that repairs a failure": [PUSH, FAIL, ("restart", "hall"), LOAD],
+    "an overridden push beside a failure": [("push", "app@attic", {"model": "c"}), PUSH, FAIL],
+    "an unwatched key beside a failure": [PUSH, ("push", "app", {"theme": "b"}), FAIL],
+    "a command behind another load": [PUSH, ("type_push", "app", "model", "c", ["attic"])],
+}
+LIMITS = {
+    Limit.RETURNED_VALUE: [PUSH, LOAD, ("push", "app@attic", {"model": "c"}, TTL_S), LOAD, ("expire",), FAIL, PUSH],
+    Limit.FAILED_AGAIN: [PUSH, FAIL, ("push", "app", {"voice": "b"}), FAIL],
+    Limit.IDLE_CANCELLATION: [PUSH, FAIL, TEMPORARY_PUSH, ("roll_back", "app")],
+    Limit.DEFAULT_IN_FIRST_LOAD: [("restart", "attic"), ("push", "app", {"model": "a"}), FAIL],
+    Limit.SUPERSEDED: [PUSH, ("push", "app", {"model": "c"}), ("push", "app", {"model": "a"}), FAIL],
+}
+
+
+def play(steps, excused):
+    with open_history(excused) as history:
+        for step in steps:
+            history.take(*step)
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_results_are_true_without_an_excuse(name):
+    play(SCENARIOS[name], excused=set())
+
+
+@pytest.mark.parametrize("limit", Limit)
+def test_each_limit_is_needed(limit):
+    """Once the library is right in such a case, delete the limit, and move its history to `SCENARIOS`."""
+    play(LIMITS[limit], excused={limit})
+    with pytest.raises(AssertionError, match=r"applied, but|failed for another value"):
+        play(LIMITS[limit], excused=set(Limit) - {limit})
