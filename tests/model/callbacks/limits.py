@@ -15,7 +15,7 @@ class Limit(Enum):
     DEFAULT_IN_FIRST_LOAD = auto()
     """A push of the default is applied while the first load of that default runs."""
     SUPERSEDED = auto()
-    """A push whose value was replaced before its call began shares the failure of a call for another value."""
+    """A push whose value has been replaced shares the failure of a call for another value."""
 
 
 def find_limit_of_applied(push, key, host, loader):

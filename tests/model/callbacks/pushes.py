@@ -18,9 +18,9 @@ class Push:
         self.changed = {}
         """By worker, the keys that this push has changed in the running process."""
         self.used = {}
-        """By worker, the keys that had these values after the push, or at the later start of the process."""
+        """By worker, the keys that had these values after the push, or at a later start."""
         self.kept = {}
-        """By worker, those of the `used` keys that have not changed since."""
+        """By worker, those of the `used` keys that have not changed since the push or the last start."""
         self.retried_calls = []
         """The last call that had ended before this push, of each callback that was running again."""
         assigned = {} if self.is_cancellation else stored.values
@@ -35,7 +35,7 @@ class Push:
 
     def record_start(self, host):
         self.changed[host.name] = set()
-        self.used[host.name] = self.held_keys(host)
+        self.used[host.name] = self.used.get(host.name, set()) | self.held_keys(host)
         self.kept[host.name] = self.held_keys(host)
 
     def record_values(self, host):
