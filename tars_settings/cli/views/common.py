@@ -12,7 +12,7 @@ from tars_settings.durations import format_duration
 from tars_settings.fleet.admin import Replacement
 from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
-from tars_settings.fleet.push import Changes
+from tars_settings.fleet.push import Changes, WorkerKey
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value, format_worker
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
@@ -20,7 +20,7 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
-from tars_settings.text import author, to_text
+from tars_settings.text import author, list_names, to_text
 
 MAX_IDENTICAL_NOTES = 3
 """If more workers than this have the same note, they are counted instead of listed."""
@@ -233,3 +233,8 @@ def describe_rollout_conflicts(snapshot: FleetSnapshot, scope: str, changes: Cha
         return []
     rollouts = [rollout for rollout in snapshot.rollouts(scope) if not stages.isdisjoint(rollout.pushes)]
     return [other.warning for other in find_open(snapshot.pushes, rollouts)]
+
+
+def format_callbacks(calls: Sequence[WorkerKey]) -> str:
+    """Return the first callback with its worker, and the number of the others."""
+    return list_names([f"{call.message} on {call.worker}" for call in calls], 1)

@@ -9,7 +9,7 @@ from msgspec import to_builtins
 
 from tars_settings.cli.terminal.output import to_local_time
 from tars_settings.cli.terminal.style import Line, Span, Style, styled
-from tars_settings.cli.views.common import format_cell
+from tars_settings.cli.views.common import format_callbacks, format_cell
 from tars_settings.durations import format_duration
 from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
@@ -17,7 +17,7 @@ from tars_settings.fleet.push import WorkerKey
 from tars_settings.fleet.rollout import StageWork, format_work, is_untested
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import is_canary
-from tars_settings.text import list_names, plural
+from tars_settings.text import plural
 
 BAR_WIDTH = 24
 MIN_BAR_WIDTH = 6
@@ -91,11 +91,6 @@ def format_stages(
         if stage.state == "pending":
             next_start_unix_s += rollout.bake_s
     return lines
-
-
-def format_callbacks(calls: Sequence[WorkerKey]) -> str:
-    """Return the first callback with its worker, and the number of the others."""
-    return list_names([f"{call.message} on {call.worker}" for call in calls], 1)
 
 
 def _is_unicode_terminal(stream: TextIO) -> bool:

@@ -60,12 +60,10 @@ class History:
         self.pushes = {}
         """By scope and revision."""
         self.steps = []
-        self._values_before = {}
 
     def take(self, name, *arguments):
         """Take one step, and check the result of every push so far."""
         self.steps.append((name, *arguments))
-        self._values_before = {host.name: host.values for host in self.hosts.values()}
         getattr(self, name)(*arguments)
         self._settle()
         for push in self.pushes.values():
@@ -133,7 +131,7 @@ class History:
             )
             push = ending.result()
         report = json.loads(command.stdout.splitlines()[-1])
-        check_command(push, command.exit_code, report, self.hosts.values(), self.excused)
+        check_command(push, command.exit_code, report, self.hosts.values())
 
     def _end_calls_after_push(self, scope, last_epoch, failing):
         wait_until(lambda: self.fleet.refresh() or self.fleet.last_epoch(scope) != last_epoch)
@@ -148,7 +146,7 @@ class History:
         self._settle()
         if (scope, epoch) not in self.pushes:  # A repeated push has the revision of the first.
             stored = next(push for push in self.fleet.history(scope) if push.epoch == epoch)
-            self.pushes[scope, epoch] = Push(stored, self.hosts.values(), self._values_before)
+            self.pushes[scope, epoch] = Push(stored, self.hosts.values())
         return self.pushes[scope, epoch]
 
     def _check(self, push, result):

@@ -16,17 +16,18 @@ def check_result(push, result, host, excused):
             assert loader.running, f"running without a call: {case}"
         if name in failed:
             _check_failure(push, host, loader, excused)
-        if host.name in result.applied and name not in running:
-            _check_loaded(push, host, loader, excused)
+        is_excused = find_limit_of_applied(push, host) in excused
+        if host.name in result.applied and name not in running and not is_excused:
+            _check_loaded(push, host, loader)
 
 
-def check_command(push, exit_code, report, hosts, excused):
+def check_command(push, exit_code, report, hosts):
     """Check the exit code and the JSON of a `push` command, during which all calls have ended."""
     has_raised = False
     for host in hosts:
         for loader in host.loaders.values():
             if exit_code == 0 and host.name in report["applied"]:
-                _check_loaded(push, host, loader, excused)
+                _check_loaded(push, host, loader)
             values = push.watched_values(host, loader)
             has_raised |= any(call.raises and _has_any(call, values) for call in loader.calls)
     if exit_code == 0:
@@ -36,11 +37,9 @@ def check_command(push, exit_code, report, hosts, excused):
         assert has_raised or report["stronger"], f"the command has failed without a cause: {push}"
 
 
-def _check_loaded(push, host, loader, excused):
+def _check_loaded(push, host, loader):
     case = _describe(push, host, loader)
     for key in sorted(push.held_keys(host).intersection(loader.keys)):
-        if find_limit_of_applied(push, key, host, loader) in excused:
-            continue
         assert loader.loaded.get(key) == host.values[key], f"applied, but not loaded: {case}"
         if loader.running:
             assert loader.running.values[key] == host.values[key], f"applied, but another value is loading: {case}"

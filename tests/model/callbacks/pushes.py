@@ -4,21 +4,20 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
 class Push:
-    """A revision that has just reached the workers. *values_before* has what each of them held until then."""
+    """A revision that has just reached the workers."""
 
-    def __init__(self, stored, hosts, values_before):
+    def __init__(self, stored, hosts):
         self.scope, self.epoch = stored.scope, stored.epoch
         self.keys = {*stored.values, *stored.unset}
         self.is_cancellation = stored.for_s == CANCEL_TTL_S
         """Whether it only ends temporary overrides. Workers never use its values."""
+        self.has_unset = bool(stored.unset)
         self.is_temporary = stored.for_s > CANCEL_TTL_S
         self.has_expired = False
         self.values = {}
         """By worker. For a removed key, it is the value that the worker has used instead."""
-        self.changed = {}
-        """By worker, the keys that this push has changed in the running process."""
         self.used = {}
-        """By worker, the keys that had these values after the push, or at a later start."""
+        """By worker, the keys that had these values at any time since the push."""
         self.kept = {}
         """By worker, those of the `used` keys that have not changed since the push or the last start."""
         self.retried_calls = []
@@ -27,18 +26,17 @@ class Push:
         for host in hosts:
             self.values[host.name] = {key: host.values[key] for key in self.keys} | assigned
             self.record_start(host)
-            self.changed[host.name] = {key for key in self.keys if host.values[key] != values_before[host.name][key]}
             self.retried_calls += [loader.last_ended for loader in host.loaders.values() if loader.running]
 
     def __str__(self):
         return f"revision {self.epoch} of {self.scope}"
 
     def record_start(self, host):
-        self.changed[host.name] = set()
         self.used[host.name] = self.used.get(host.name, set()) | self.held_keys(host)
         self.kept[host.name] = self.held_keys(host)
 
     def record_values(self, host):
+        self.used[host.name] |= self.held_keys(host)
         self.kept[host.name] &= self.held_keys(host)
 
     def held_keys(self, host):

@@ -25,12 +25,13 @@ SCENARIOS = {
     "an overridden push beside a failure": [("push", "app@attic", {"model": "c"}), PUSH, FAIL],
     "an unwatched key beside a failure": [PUSH, ("push", "app", {"theme": "b"}), FAIL],
     "a command behind another load": [PUSH, ("type_push", "app", "model", "c", ["attic"])],
+    "a value that returns": [PUSH, LOAD, ("push", "app@attic", {"model": "c"}, TTL_S), LOAD, ("expire",), FAIL, PUSH],
+    "two failures in a row": [PUSH, FAIL, ("push", "app", {"voice": "b"}), FAIL],
+    "a cancellation that needs no call": [PUSH, FAIL, TEMPORARY_PUSH, ("roll_back", "app")],
+    "a push of the default during its first load": [("restart", "attic"), ("push", "app", {"model": "a"}), FAIL],
 }
 LIMITS = {
-    Limit.RETURNED_VALUE: [PUSH, LOAD, ("push", "app@attic", {"model": "c"}, TTL_S), LOAD, ("expire",), FAIL, PUSH],
-    Limit.FAILED_AGAIN: [PUSH, FAIL, ("push", "app", {"voice": "b"}), FAIL],
-    Limit.IDLE_CANCELLATION: [PUSH, FAIL, TEMPORARY_PUSH, ("roll_back", "app")],
-    Limit.DEFAULT_IN_FIRST_LOAD: [("restart", "attic"), ("push", "app", {"model": "a"}), FAIL],
+    Limit.REMOVAL: [TEMPORARY_PUSH, ("roll_back", "app"), LOAD, ("restart", "attic")],
     Limit.SUPERSEDED: [PUSH, ("push", "app", {"model": "c"}), ("push", "app", {"model": "a"}), FAIL],
 }
 

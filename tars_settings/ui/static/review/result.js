@@ -56,7 +56,6 @@ export function resultTitle(push) {
     if (isUnanswered && !isStored) return "No response";
     if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
     if (canary) return isStored ? `Rollout started on ${canary[0]}` : "Starting the rollout…";
-    // The summary counts these workers as having applied the push, which would read as success.
     if (awaited > 0) return `Waiting for a callback on ${count(awaited, "worker")}…`;
     return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
   };
