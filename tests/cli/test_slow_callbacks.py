@@ -3,6 +3,7 @@
 import json
 import math
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("slow_loads")
 
-WAITING = "Waiting for callback swap_model on stt@board. Press Ctrl-C to stop waiting."
+WAITING = re.compile(r"Waiting for callback swap_model on stt@board( and 1 more)?\. Press Ctrl-C to stop waiting\.")
 PUSH = ("push", "stt", "model=base", "--timeout", "1h")
 
 
@@ -49,7 +50,7 @@ def during_the_wait(monkeypatch):
     steps = []
 
     def show(text):
-        while text == WAITING and steps:
+        while WAITING.fullmatch(text) and steps:
             steps.pop(0)()
 
     @contextmanager
@@ -120,6 +121,16 @@ def test_a_worker_that_goes_offline_during_the_load_is_named_and_fails_nothing(a
     output = flat(ann.type(*PUSH))
     assert "stt@board went offline before its callback ended: callback swap_model" in output
     assert "To roll back, run: tars-settings rollback stt 1" in output
+
+
+@pytest.mark.posix
+def test_a_process_that_its_pool_recycles_during_the_load_raises_no_alarm(ann, workers, process, during_the_wait):
+    second = workers.start("board", Stt)
+    second.on_change(swap_model, "model")
+    workers.wait_for("board~2", "stt")
+    hold("base")
+    during_the_wait(second.close, lambda: release("base"))
+    assert ann.type(*PUSH).endswith("2 of 2 workers applied it.\n")
 
 
 @pytest.mark.posix

@@ -13,7 +13,7 @@ import pytest
 from tests.integrations.servers import TIMEOUT_S, kill_group
 from tests.support import slow_loads
 from tests.support.port_ranges import free_port
-from tests.support.slow_loads import has_begun, hold, loaded, release
+from tests.support.slow_loads import damage, has_begun, hold, loaded, release
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.posix, pytest.mark.timeout(240), pytest.mark.usefixtures("slow_loads")]
@@ -98,6 +98,21 @@ def test_a_pool_process_that_is_forked_during_a_load_loads_the_new_model(operato
     release("base")
     wait_until(lambda: not operator.follow_push("stt", push.epoch).running, TIMEOUT_S)
     assert loaded(replacement) == ["base"]
+
+
+def test_a_pool_process_that_is_forked_after_a_failed_load_reports_it(operator, server):
+    (first,) = children()
+    damage("cut")
+    push = operator.push("stt", {"model": "cut"}, timeout_s=TIMEOUT_S)
+    wait_until(lambda: len(operator.follow_push("stt", push.epoch).failed) == 2, TIMEOUT_S)
+    runs = {worker.status.run for worker in operator.workers("stt")}
+    os.kill(first, signal.SIGKILL)
+
+    def failures_of_the_replacement():
+        statuses = [worker.status for worker in operator.workers("stt") if worker.status.run not in runs]
+        return [failure.epoch for status in statuses if status.problems for failure in status.failed]
+
+    wait_until(lambda: failures_of_the_replacement() == [push.epoch], TIMEOUT_S)
 
 
 def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, server):

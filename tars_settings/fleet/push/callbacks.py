@@ -21,7 +21,7 @@ class Calls(NamedTuple):
     failed: tuple[WorkerKey, ...]
     running: tuple[WorkerKey, ...]
     interrupted: tuple[WorkerKey, ...]
-    """Those whose process went offline before they ended, without reporting a crash."""
+    """Those whose process went offline before they ended, unless it has reported a crash or was recycled."""
 
 
 def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: Iterable[Departure]) -> Calls:
@@ -46,7 +46,9 @@ def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: It
     for departure in gone.values():
         if departure.crash:
             continue  # The result lists a crash as a failure of its own.
-        interrupted += select(departure.worker, departure.worker.status.running)
+        is_recycled = departure.is_clean and departure.is_host_online  # The rest of its pool makes the same call.
+        if not is_recycled:
+            interrupted += select(departure.worker, departure.worker.status.running)
         if departure.worker.name not in online_names:  # Otherwise a restart may have repaired the failure.
             failed += select(departure.worker, departure.worker.status.failed)
     return Calls(_sort(failed), _sort(running), _sort(interrupted))

@@ -13,6 +13,7 @@ from fastapi.testclient import TestClient
 
 from tars_settings import join
 from tars_settings.integrations.asgi import SettingsMiddleware
+from tars_settings.live.callbacks import callback
 from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
 from tests.support.waiting import wait_for_worker, wait_until
 
@@ -85,6 +86,20 @@ def test_a_caught_exception_is_reported_until_a_push_repairs_it(operator, live):
     assert loaded() == ["small"]
 
 
+def test_a_long_first_load_is_no_problem(live, monkeypatch):
+    monkeypatch.setattr(callback, "MAX_CALL_S", 0.0)
+    earlier_threads, seen = set(threading.enumerate()), []
+
+    def load(_change):
+        for thread in set(threading.enumerate()) - earlier_threads:
+            if isinstance(thread, threading.Timer):
+                thread.join()
+        seen.extend(live.status.problems)
+
+    live.on_change(load, immediate=True)
+    assert seen == []
+
+
 def test_ctrl_c_leaves_the_first_load_unfinished(operator, live):
     def interrupt(_change):
         raise KeyboardInterrupt
@@ -152,7 +167,7 @@ def test_a_handle_that_is_not_running_is_refused():
         assert loaded() == []
 
 
-@pytest.mark.parametrize("callback", [asyncio.sleep, lambda _: asyncio.sleep(0)], ids=["async", "lambda"])
-def test_a_coroutine_is_refused(callback):
+@pytest.mark.parametrize("function", [asyncio.sleep, lambda _: asyncio.sleep(0)], ids=["async", "lambda"])
+def test_a_coroutine_is_refused(function):
     with join(Stt) as live, pytest.raises(TypeError, match="needs a plain function"):
-        live.on_change(callback, immediate=True)
+        live.on_change(function, immediate=True)
