@@ -43,6 +43,22 @@ if "join" in sys.argv:
         print(live.current.model_dump_json())
 """
 
+LATE_GROUP_PROGRAM = """
+import os
+from tars_settings import Settings, fetch, join
+
+class Placement(Settings, service="app"):
+    site: str = "north"
+
+class AppSettings(Placement):
+    zone: int
+
+del os.environ["TARS_SETTINGS_GROUPS"]
+os.environ["TARS_SETTINGS_GROUPS"] = fetch(Placement).site
+with join(fetch(AppSettings)) as live:
+    print(live.current.zone)
+"""
+
 
 @pytest.fixture(autouse=True)
 def _group(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,6 +102,40 @@ def test_a_frozen_worker_keeps_its_values_until_it_runs_without_the_switch(
     wait_until(lambda: not any(is_frozen(w.status) for w in operator.workers()))
     push_and_store(operator, 5, WebSettings, start_worker)
     assert run_frozen("join") == {(4, 4, 7)}
+
+
+def test_a_frozen_worker_keeps_the_values_of_a_group_that_it_sets_after_a_first_fetch(
+    operator: Fleet, start_worker: Start
+) -> None:
+    command, environment = [sys.executable, "-c", LATE_GROUP_PROGRAM], os.environ | {"TARS_SETTINGS_FOLLOW": "no"}
+    push_and_store(operator, 1, AppSettings, start_worker)
+    assert int(subprocess.check_output(command, env=environment, timeout=60)) == 1
+    push_and_store(operator, 2, AppSettings, start_worker, TARS_SETTINGS_INSTANCE="second")
+    assert int(subprocess.check_output(command, env=environment, timeout=60)) == 1
+
+
+def test_frozen_processes_of_one_instance_each_keep_the_values_of_their_own_group(
+    operator: Fleet, start_worker: Start
+) -> None:
+    blue = {"level": 5, "zone": 0, "own": 0}
+    green = {"level": 6, "zone": 6, "own": 0}
+    operator.push("app@blue", {"level": 5}, force=True)
+    operator.push("app@green", {"level": 6, "zone": 6}, force=True)
+    operator.push("app@second", {"own": 7}, force=True)
+
+    def run_until(expected: dict[str, int], **environment: str) -> None:
+        worker = start_worker(AppSettings, **environment)
+        wait_until(lambda: worker.state.settings == expected)
+        worker.stop()
+
+    run_until(blue, TARS_SETTINGS_GROUPS="blue")
+    run_until(green, TARS_SETTINGS_GROUPS="green")
+    run_until(green | {"own": 7}, TARS_SETTINGS_GROUPS="green", TARS_SETTINGS_INSTANCE="second")
+    assert start_worker(AppSettings, TARS_SETTINGS_GROUPS="green", TARS_SETTINGS_FOLLOW="no").state.settings == green
+
+    operator.push("app@blue", {"level": 8}, force=True)
+    run_until({"level": 8, "zone": 0, "own": 7}, TARS_SETTINGS_GROUPS="blue", TARS_SETTINGS_INSTANCE="second")
+    assert start_worker(AppSettings, TARS_SETTINGS_GROUPS="blue", TARS_SETTINGS_FOLLOW="no").state.settings == blue
 
 
 def test_a_script_that_never_joins_is_frozen_too(operator: Fleet, start_worker: Start) -> None:
