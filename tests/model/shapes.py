@@ -26,7 +26,7 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 
-from tests.model.reference import rename
+from tests.model.reference import overlay, rename
 
 # ruff: noqa: N803 - `Number` is a type.
 
@@ -196,6 +196,44 @@ def optional_models(base, Number):
     class App(base):
         proxy: Proxy | None = Proxy()
         spare: Proxy | None = None
+
+    return App
+
+
+def _select_engine(model, pushed, environment):
+    """Return the plain class's arguments. Only the default's own member keeps the default's values."""
+    values = overlay(pushed, environment)
+    if "engine" in values and values["engine"].get("kind") != "cloud":
+        return overlay({"engine": model.model_fields["engine"].default.model_dump()}, values)
+    return values
+
+
+@shape(
+    {
+        "engine.kind": ["cloud", "local"],
+        "engine": [{"kind": "cloud", "port": NUMBER}, {"kind": "cloud"}, {"kind": "local"}],
+        "engine.port": [NUMBER],
+        "engine.timeout": [NUMBER],
+    },
+    environment={"engine": {"timeout": 10}},
+    has_union=True,
+    to_arguments=_select_engine,
+)
+def union_with_partial_update(base, Number):
+    class Local(BaseModel):
+        kind: Literal["local"] = "local"
+        port: Number = 90
+        timeout: Number = 5
+
+    class Cloud(BaseModel):
+        kind: Literal["cloud"] = "cloud"
+        port: Number = 443
+        timeout: Number = 30
+
+    class App(base):
+        # The plain class does without the option, with which pydantic-settings 2.14 mixes the members.
+        model_config = ConfigDict(nested_model_default_partial_update="service" in base.model_config)
+        engine: Local | Cloud = Field(Local(kind="local", port=91, timeout=6), discriminator="kind")
 
     return App
 
