@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 from pydantic import BaseModel, Field, Secret, SecretStr, create_model
+from pydantic_core import MISSING
 
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
@@ -142,3 +143,9 @@ def test_a_secret_that_resembles_a_token_count_is_masked(annotation: Any, option
     for name in ("options", "token_limits"):
         fields: dict[str, Any] = {name: (annotation, ...)}
         assert Redactor(create_model("App", **fields), {name: options}).mask("no 4711") == f"no {MASK}"
+
+
+def test_an_unset_secret_does_not_mask_the_word_missing() -> None:
+    model = create_model("App", api_key=(SecretStr | MISSING, MISSING))
+    redactor = Redactor(model, {"api_key": MISSING})
+    assert redactor.mask(f"skip-missing, {MISSING}") == f"skip-missing, {MISSING}"
