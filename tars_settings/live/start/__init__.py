@@ -3,4 +3,5 @@
 - `required_values`: waiting for the broker if the cache may lack a value.
 - `empty_start`: the warning for a start without pushed values.
 - `fetch_handover`: what `fetch` leaves behind for `join`.
+- `nested_fetch`: a `fetch` that a log filter makes during another one.
 """
