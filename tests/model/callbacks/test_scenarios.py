@@ -19,6 +19,7 @@ SCENARIOS = {
         ("push", "app@attic", {"model": "b"}),
         ("unset", "app@attic", "model"),
     ],
+    "a cancellation whose load fails": [TEMPORARY_PUSH, LOAD, ("roll_back", "app"), FAIL],
     "a retry behind its rollback": [PUSH, FAIL, ("roll_back", "app"), PUSH, LOAD],
     "a first load that fails": [PUSH, LOAD, ("restart", "hall"), FAIL],
     "a restart that repairs a failure": [PUSH, FAIL, ("restart", "hall"), LOAD],
