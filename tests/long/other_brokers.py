@@ -11,7 +11,6 @@ import pytest
 
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.live.live import Live
-from tars_settings.protocol.names import Topics
 from tests.long import broker_checks
 from tests.long.broker_checks import (
     RECOVERY_TIMEOUT_S,
@@ -26,7 +25,7 @@ from tests.support.large_reads import check_large_reads, is_broker_late
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
 from tests.support.port_ranges import free_port
 from tests.support.servers import refuse_mqtt_5
-from tests.support.shared_broker import publish_all, wait_for_replication
+from tests.support.shared_broker import wait_for_replication
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
@@ -212,12 +211,7 @@ def test_a_fleet_grows_onto_a_cluster_with_one_dns_name(
         computers.push(0.6)
         with computers.operate() as fleet:
             backup, prefix = fleet.export(), fleet.config.prefix
-        trust_topic = Topics(prefix).trust
-        trust = broker.retained()[trust_topic]
     nodes = BrokerAddress.parse("mqtt://" + ",".join(f"{node.host}:{node.port}" for node in cluster))
-    # NATS can store the trust document too late for the read that restores it, which then times out.
-    publish_all(nodes.hosts[0], prefix, {trust_topic: trust})
-    wait_for_replication(nodes, prefix)
 
     url = f"mqtt://brokers.example:{cluster[0].port}"
     # The first computer would restore the push from its cache, even without the backup.

@@ -7,7 +7,10 @@ confirm the first case quickly, and the repair (P1) handles the second.
 import math
 
 DELAYS_S = (0.02, 0.1, 0.4, 1.1)
-"""The times of the requests after the live message. They end before most repairs are due."""
+"""The times of the requests after the live message. They end before most repairs are due.
+
+A catch-up uses the same numbers as the waits between its retries (R3).
+"""
 
 
 class ConfirmationRequests:
