@@ -1,12 +1,14 @@
 """Texts of a program without secrets."""
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Annotated, Any, Generic, TypeVar
 
 import pytest
 from pydantic import BaseModel, Field, Secret, SecretStr, create_model
 from pydantic_core import MISSING
+from typing_extensions import TypedDict
 
+from tars_settings import Settings
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.redact import Redactor
@@ -149,3 +151,48 @@ def test_an_unset_secret_does_not_mask_the_word_missing() -> None:
     model = create_model("App", api_key=(SecretStr | MISSING, MISSING))
     redactor = Redactor(model, {"api_key": MISSING})
     assert redactor.mask(f"skip-missing, {MISSING}") == f"skip-missing, {MISSING}"
+
+
+T = TypeVar("T")
+
+
+class Box(TypedDict, Generic[T]):
+    content: T
+
+
+class User(BaseModel):
+    password: str
+
+
+class Vendors(BaseModel):
+    vendor: str
+
+
+@dataclass
+class Login:
+    password: str
+
+
+@pytest.mark.parametrize(
+    ("name", "annotation", "value", "shown"),
+    [
+        ("host", str, "hunter-two", "hunter-two"),
+        ("box", Box[str], {"content": "hunter-two"}, "hunter-two"),
+        ("api_token", str, "hunter-two", MASK),
+        ("api_keys", Vendors, Vendors(vendor="hunter-two"), MASK),
+        ("options", dict[str, str], {"password": "hunter-two"}, MASK),
+        ("rows", list[Any], [{"token": "hunter-two"}], MASK),
+        ("rows", tuple[Any, ...], ({"token": "hunter-two"},), MASK),
+        ("anything", Any, User(password="hunter-two"), MASK),
+        ("login", Login, Login("hunter-two"), MASK),
+        ("code", SecretStr | None, SecretStr("hunter-two"), MASK),
+        ("box", Box[SecretStr], {"content": SecretStr("hunter-two")}, MASK),
+        ("unhashable", frozenset[Annotated[SecretStr, {"note": []}]], frozenset([SecretStr("hunter-two")]), MASK),
+    ],
+)
+def test_a_problem_masks_what_is_secret_by_name_value_or_type(tars_fleet, name, annotation, value, shown) -> None:
+    model = create_model("App", __base__=Settings, __cls_kwargs__={"service": "app"}, **{name: (annotation, value)})
+    live = tars_fleet.join(model)
+    live.set_problem("upstream", "refuses hunter-two")
+    tars_fleet.settle()
+    assert list(live.status.problems) == [f"upstream: refuses {shown}"]
