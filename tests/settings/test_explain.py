@@ -6,6 +6,7 @@ import pytest
 from pydantic import BaseModel, SecretStr
 
 from tars_settings import Settings, SettingsConfigDict, explain
+from tars_settings.mask import MASK
 from tests.support.stored_fleets import StoredFleet
 
 
@@ -83,3 +84,14 @@ def test_the_sources_of_a_copy_are_not_known() -> None:
 def test_a_key_that_the_class_does_not_have_is_an_error() -> None:
     with pytest.raises(KeyError, match="SttSettings has no setting 'threshold'"):
         explain(SttSettings(), "threshold")
+
+
+def test_a_query_of_all_values_masks_a_dict_with_an_entry_from_an_overridden_secret_file(tars_fleet, tmp_path) -> None:
+    class Shop(Settings, service="shop", secrets_dir=tmp_path):
+        partners: dict[str, str] = {}
+
+    (tmp_path / "partners").write_text('{"bank": "hunter-two"}')
+    live = tars_fleet.join(Shop(partners={"post": "open"}))
+    assert live.current.partners == {"bank": "hunter-two", "post": "open"}
+    (setting,) = tars_fleet.ask(tars_fleet.workers())["shop@test"].settings
+    assert (setting.value, setting.source, setting.hides) == (MASK, "argument", ())
