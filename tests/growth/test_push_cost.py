@@ -1,7 +1,6 @@
 """What one push costs a worker with the benchmark's class, in function calls, which do not depend on the load."""
 
-import threading
-from itertools import count
+from functools import partial
 
 import pytest
 from pydantic import BaseModel, Field, model_validator
@@ -9,6 +8,7 @@ from pydantic import BaseModel, Field, model_validator
 from benchmarks.settings_classes import KEY, create_class, pushed_values
 from tars_settings import Settings, join
 from tars_settings.testing import InMemoryFleet
+from tests.growth.calls import counting_worker_calls
 
 MAX_CALLS = 45_000
 """A tenth more than the supported versions of Python and pydantic need."""
@@ -16,25 +16,13 @@ MAX_CALLS = 45_000
 
 def count_calls(fleet, settings, pushes):
     """Join a settings object, and return the fewest function calls that its worker makes for one of the pushes."""
-    calls = count()  # Advancing it is atomic.
 
-    def record(_frame, event, _argument):
-        if event in ("call", "c_call"):
-            next(calls)
-
-    def count_push(values):
-        before = next(calls)
+    def push(values):
         result = fleet.push("gateway", values)
         assert (result.applied, result.unvalidated) == (("gateway@test",), ())
-        return next(calls) - before
 
-    previous = threading.getprofile()
-    threading.setprofile(record)  # Only the worker starts threads from here on.
-    try:
-        with join(settings):
-            return min(count_push(values) for values in pushes)
-    finally:
-        threading.setprofile(previous)
+    with counting_worker_calls() as count_worker_calls, join(settings):
+        return min(count_worker_calls(partial(push, values)) for values in pushes)
 
 
 def test_a_push_takes_a_bounded_number_of_function_calls() -> None:
