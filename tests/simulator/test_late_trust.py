@@ -143,6 +143,9 @@ def test_a_trust_document_that_is_deleted_during_the_retries_is_repaired_with_re
     run_until_trust_is_forwarded(host)
     host.handle(Received(TOPICS.trust, b""))
     broker.delay_s = 0.5
+    while len(broker.world.publishes) < 2 and broker.world.now_s < 60:
+        broker.world.run(broker.world.now_s + 0.01)
+    assert count_trust_requests(host) == 2, "no retry before the second repair"
     assert not finish_catch_up(host).is_truncated
 
 
