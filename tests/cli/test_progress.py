@@ -68,6 +68,18 @@ def test_commands_announce_their_steps_only_on_a_terminal(
     assert {"Reading from the broker", "Waiting for a response from stt-worker@kitchen"} <= set(steps)
 
 
+def test_a_push_first_waits_for_the_broker_and_never_for_no_workers(
+    ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    workers.join("kitchen")
+    for name, value in ann.environment.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(sys, "stderr", terminal := Terminal())
+    assert app.run(["push", "stt-worker", "vad_threshold=0.7"]) == 0
+    assert "Revision 1: waiting for the broker." in terminal.getvalue()
+    assert "0 workers" not in terminal.getvalue()
+
+
 def test_a_piped_rollout_still_announces_its_steps_on_the_terminal(
     ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
