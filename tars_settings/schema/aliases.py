@@ -25,7 +25,10 @@ def find_names(schema: Schema, key: str) -> list[str]:
 
 
 def find_own_name(schema: Schema, key: str) -> str:
-    """Return what a class calls a pushed key, which may start with an environment variable. Empty if it is unknown."""
+    """Return the key under which a class lists a pushed key. Empty if the class has no such setting.
+
+    The pushed key may contain aliases, or start with an environment variable instead of a field name.
+    """
     if schema.find(key):
         return key
     first, dot, rest = key.partition(".")

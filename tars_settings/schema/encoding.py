@@ -23,9 +23,11 @@ _OLD_DECIMAL = [("number", ""), ("string", "")]
 def encode_value(key: str, value: Any) -> Any:
     """Return the JSON value to push for a Python value. Raises PushError if it cannot be encoded."""
     try:
+        # Encoding also checks strings: it raises ValueError for a lone surrogate, which is not valid Unicode.
         text = msgspec.json.encode(to_json(value))
-        if not is_nested_too_deeply(text):  # Later processing could raise RecursionError.
-            return msgspec.json.decode(text)  # Raises on a lone surrogate.
+        # Refuse a deeply nested value now, because code that handles it later could raise RecursionError.
+        if not is_nested_too_deeply(text):
+            return msgspec.json.decode(text)
     except RecursionError:
         pass
     except (TypeError, ValueError) as error:
@@ -58,7 +60,8 @@ def _scalar_to_json(value: Any) -> Any:
         return str(value)  # JSON has no `inf` or `nan`, but pydantic parses these strings as floats.
     if value is None or type(value) in (str, int, float, bool):
         return value
-    from pydantic_core import to_jsonable_python  # Deferred: values that are already JSON do not need it.
+    # Imported here, so that pushing plain strings and numbers does not pay for the import.
+    from pydantic_core import to_jsonable_python
 
     return to_jsonable_python(value)
 

@@ -41,7 +41,8 @@ class Number(str):
         """Return the numeric value. Raises ValueError."""
         if self.startswith(("0x", "0o")):
             number = int(self, 0)
-            str(number)  # Raises ValueError if there are too many digits.
+            # Only a check: `str` raises ValueError if the number has more decimal digits than Python can print.
+            str(number)
             return number
         return int(self) if self.lstrip("+-").isdecimal() else float(self)
 
@@ -65,7 +66,7 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
 
 
 def parse_stored(schemas: Sequence[Schema], key: str, value: Any) -> Any:
-    """Return a pushed value with booleans and numbers in place of the strings that every worker takes for them."""
+    """Return a pushed value with strings such as `"5"` converted, if every worker reads them as numbers or booleans."""
     parts = _find_in_all(schemas, key)
     return value if ValueValidator(parts).validation_error(value) else parse_value(parts, value)
 
@@ -85,16 +86,18 @@ def _parse_unknown(value: Any) -> Any:
 
 def _parse_input(schema: Schema, key: str, value: Any) -> Any:
     """Convert a string or a value from a file to JSON, according to a schema that defines the key."""
-    if type(value) is str:  # A `Number` is a value from a file.
+    # Not `isinstance`: `Number` is a subclass of `str`, but comes from a file, and must go to `parse_value`.
+    if type(value) is str:
         return parse_text(schema, key, value)
     parts = schema.find(key)
     return match_choices(parts, parse_value(parts, value))
 
 
 def _parse_disputed(schemas: Sequence[Schema], key: str, value: Any, candidates: Sequence[Any]) -> Any:
-    """Return a value with the strings unparsed that the schemas disagree about.
+    """Return the value to push if the schemas parse it differently: the value with its strings left unparsed.
 
-    If a schema rejects that, return one of their own *candidates*, if possible one that all of them accept.
+    If a schema rejects that value, return one of the *candidates*, which are the schemas' own results. Prefer one that
+    all schemas accept.
     """
     if isinstance(value, str):
         unparsed = str(value)
@@ -119,7 +122,9 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
     if isinstance(value, str):
         return _parse_string(parts, value, has_parser=has_parser)
 
-    untyped = [_ANY] if parts else []  # The contents of a known setting are known too, even without a type.
+    # If workers define the setting but give its items no type, parse the items as `_ANY`. An empty list of schemas
+    # would mean that no worker defines them, and their types would be guessed.
+    untyped = [_ANY] if parts else []
     if isinstance(value, list):
         items = []
         for position, item in enumerate(value):
@@ -131,7 +136,8 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
             own_name, *_ = find_field_names(options, name)
             entries[name] = parse_value(schemas_below(options, own_name) or untyped, item, has_parser=has_parser)
         return entries
-    return to_json(value)  # TOML has dates and times.
+    # The value may be a date or a time from a TOML file, which JSON needs as a string.
+    return to_json(value)
 
 
 def _parse_number(parts: Sequence[Schema], written: Number) -> Any:
@@ -175,19 +181,25 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
         return _guess(text)
 
     members = options_of(parts)
-    options = options_of(members)  # A member can be a union too, as in `Alias | None`.
+    # Flatten a second time, because a member can itself be a union, as in `Alias | None` where `Alias` is `int | str`.
+    options = options_of(members)
     parsers = {part.parser for part in (*parts, *members, *options)}
     text = match_choices(parts, text)
     decoded = text
     if "text" not in parsers and any(option.type in ("array", "object") for option in options):
-        decoded = match_choices(parts, _decode(text))  # Mirrors pydantic-settings.
+        # Decode the string as JSON, as pydantic-settings does with the environment variable of a list or dict.
+        decoded = match_choices(parts, _decode(text))
 
     is_null = decoded is None or _means_none(options, text)
-    if is_null and not any(part.parser for part in parts):  # In `Type | None`, the parser of `Type` never gets None.
+    # A parser on the whole setting may give `null` its own meaning, so leave the string to it. A parser on one member
+    # does not count: in `Type | None`, pydantic never passes None to the parser of `Type`.
+    if is_null and not any(part.parser for part in parts):
         return None
     has_custom_parser = parsers != {""}
     has_nested_union = options != members
-    if has_custom_parser or has_nested_union:  # The validator cannot tell which interpretation is valid.
+    # `ValueValidator` knows neither custom parsers nor unions inside unions, so it cannot choose among the
+    # interpretations of the string. Leave that to the workers.
+    if has_custom_parser or has_nested_union:
         is_allowed_string = isinstance(decoded, str) and any(option.type == "string" for option in options)
         return decoded if is_allowed_string or isinstance(decoded, list | dict) else text
     return _choose_interpretation(parts, text, decoded)
@@ -201,7 +213,8 @@ def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> 
     candidates = [decoded]
     if isinstance(decoded, list | dict):
         with suppress(RecursionError):
-            with_shorthands = parse_value(parts, decoded)  # As in a file, it may contain shorthands such as `10m`.
+            # Strings inside the JSON may be shorthands, as in `["10m"]`. Convert them as in a value from a file.
+            with_shorthands = parse_value(parts, decoded)
             if with_shorthands != to_json(decoded):
                 candidates.append(with_shorthands)
     else:
@@ -214,7 +227,8 @@ def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> 
         with suppress(ValueError):
             return _normalize(candidate, validator.convert(candidate))
 
-    # Prefer the last shorthand, such as a list, so that the error points at the invalid item.
+    # No interpretation is valid. Prefer the last shorthand: for `1,x` as a list of integers, the error then names the
+    # item `x`, instead of saying that the string is not a list.
     last = candidates[-1]
     return decoded if last == text else last
 
@@ -256,7 +270,11 @@ def _format_item(item: Any) -> str:
 
 
 def _guess(text: str) -> Any:
-    """Parse a string without a schema, as JSON only where a worker with a string setting can recover the input."""
+    """Parse a string for a setting whose type is unknown.
+
+    JSON lists and objects are decoded. A number or boolean is decoded only if encoding it gives the same text, so that
+    a worker whose setting is a string can recover the input: `5` becomes a number, but `1.10` stays a string.
+    """
     value = _decode(text)
     if isinstance(value, list | dict):
         return value
@@ -320,7 +338,8 @@ def _parse_lists(option: Schema, text: str) -> Iterator[list[Any]]:
             yield durations
     yield items
     if option.items and _allows_format(option.items.options, "duration"):
-        yield parse_value([option], items)  # For `10m,1h30`, the error then names only the second item.
+        # Last, convert only the items that are valid durations. For `10m,1h30`, the error then names only `1h30`.
+        yield parse_value([option], items)
 
 
 def _split_items(text: str) -> list[str]:

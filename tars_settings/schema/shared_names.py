@@ -23,12 +23,12 @@ class SharedNames:
                     self._shared[name] = part.common
 
     def shared_key(self, key: str) -> str:
-        """Return a key that starts with an own name under the shared name. Empty for any other key."""
+        """Return a key under its shared name: `port` for `REDIS_PORT`. Empty unless it starts with an own name."""
         name, dot, rest = key.partition(".")
         return self._shared[name] + dot + rest if name in self._shared else ""
 
     def own_keys(self, key: str) -> list[str]:
-        """Return a key that starts with a shared name under each class's own name. Empty for any other key."""
+        """Return keys such as `REDIS_PORT` for `port`, one for each class. Empty unless the key has a shared name."""
         name, dot, rest = key.partition(".")
         return [own + dot + rest for own, shared in self._shared.items() if shared == name]
 
