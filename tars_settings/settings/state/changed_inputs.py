@@ -59,7 +59,11 @@ def _pushed(provenance: Provenance) -> dict[AttributePath, Any]:
 
 
 def _replaced_dicts(model: type[BaseModel], whole_keys: Iterable[str]) -> set[AttributePath]:
-    """Return the dicts among some objects. A whole dict replaces its default, even if it is empty. A model does not."""
+    """Return the paths of the *whole_keys* that are dicts, not models.
+
+    A dict that is pushed whole replaces its default, even if it is empty, so it is a change in itself. A model that is
+    pushed whole only updates its default.
+    """
     paths = set()
     for key in whole_keys:
         fields = path_to(model, key)
@@ -69,7 +73,7 @@ def _replaced_dicts(model: type[BaseModel], whole_keys: Iterable[str]) -> set[At
 
 
 def _reordered_dicts(model: type[BaseModel], before: Provenance, after: Provenance) -> set[AttributePath]:
-    """Return the `ORDER` path of each whole dict whose order has changed. That of a model's fields means nothing."""
+    """Return the `ORDER` path of each dict that was pushed whole and has changed its order. Models have no order."""
     whole_keys = before.whole_keys & after.whole_keys
     if not whole_keys:
         return set()

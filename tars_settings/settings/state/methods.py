@@ -64,7 +64,8 @@ def usages_of_member(owner: type, member: Any, name: str) -> Iterator[SelfUsage]
 
 
 def _usages_of_function(owner: type, function: Any, name: str) -> Iterator[SelfUsage]:
-    if type(function) is not FunctionType:  # compiled code, a `partialmethod` or another descriptor
+    # Compiled code, a `partialmethod` or another descriptor has no bytecode to read, so assume it can do anything.
+    if type(function) is not FunctionType:
         yield _OPAQUE
         return
     if function.__globals__.get("__name__", "").startswith(_LIBRARY_MODULES):
@@ -75,8 +76,11 @@ def _usages_of_function(owner: type, function: Any, name: str) -> Iterator[SelfU
         usage = read_self_usage(function.__code__)
         yield usage
         if not all(_is_declared(owner, quoted) for quoted in usage.quoted_names):
-            yield _OPAQUE  # The name may be computed, as in `getattr(self, f"db_{name}")`.
-    if hasattr(function, "__wrapped__"):  # pydantic wraps `model_post_init`.
+            # The code quotes a name that the class does not declare. That may be only the start of a computed name, as
+            # in `getattr(self, f"db_{name}")`, so any attribute may be meant.
+            yield _OPAQUE
+    # Also analyse the function behind a decorator. pydantic, for one, wraps the application's `model_post_init`.
+    if hasattr(function, "__wrapped__"):
         yield from _usages_of_function(owner, function.__wrapped__, name)
 
 
@@ -89,7 +93,8 @@ def usages_called(owner: type, names: Iterable[str]) -> list[SelfUsage]:
     """Return all code that can run when the attributes with these names are used."""
     queue = list(set(names))
     called = []
-    for name in queue:  # The list grows during the loop.
+    # The loop appends the names that each method uses to `queue`, and so follows indirect calls too.
+    for name in queue:
         usages = list(usages_of(owner, name))
         if not _is_declared(owner, name):
             usages += usages_of(owner, "__getattr__")
@@ -121,7 +126,8 @@ def names_read(usages: Iterable[SelfUsage]) -> frozenset[str]:
         names |= {read[0] for read in usage.reads}
         if usage.is_opaque:
             names.add(EVERYTHING)
-    if "model_fields_set" in names:  # A push to any field can change it.
+    # A push to any field can change `model_fields_set`, so code that reads it depends on every field.
+    if "model_fields_set" in names:
         names.add(EVERYTHING)
     return frozenset(names)
 
