@@ -26,7 +26,7 @@ class CopiedDefault(NamedTuple):
     """What the real sources set in that object, by input name."""
 
     def descend(self, field: ModelField) -> "CopiedDefault | None":
-        """Return the same for one of the object's fields, or None if its value has no copied parts."""
+        """Return the `CopiedDefault` of one of the object's fields, or None if its value has no copied parts."""
         default = value_at(with_pushed_names(self.default), (field.name,))
         given = self.given.get(field.input_in(self.given), {})
         if default is MISSING or not isinstance(given, dict):
@@ -44,7 +44,8 @@ class CopiedDefault(NamedTuple):
     def is_replaced_by(self, values: Mapping[str, Any], members: Sequence[Any], *, is_whole: bool) -> bool:
         """Return whether *values* select another of the union's *members*, and the real sources alone do not."""
         if selects_other_member(self.default, members, self.given, is_whole=False):
-            # pydantic-settings has already decided what that member gets. A push of one field must change no other.
+            # The host's own values already select another member, and pydantic-settings has decided which of the copied
+            # fields that member gets. Keep that result, or a push of one field would change others.
             return False
         return selects_other_member(self.default, members, values, is_whole=is_whole)
 
