@@ -5,7 +5,7 @@ import sys
 from types import FunctionType
 
 _sources: dict[str, tuple[object, str]] = {}
-"""The source of each module with its spec, which `importlib.reload` replaces."""
+"""Each module's spec and source, by name. `importlib.reload` replaces the spec, which marks the source as stale."""
 
 
 def module_source(name: str) -> str:
@@ -15,7 +15,8 @@ def module_source(name: str) -> str:
     if name not in _sources or _sources[name][0] is not spec:
         try:
             source = inspect.getsource(module) if module else ""
-        except Exception:  # Loaders can raise anything, and the class must still be defined.
+        except Exception:
+            # A module's loader can raise anything. This runs while a settings class is defined, which must not fail.
             source = ""
         _sources[name] = spec, source
     return _sources[name][1]

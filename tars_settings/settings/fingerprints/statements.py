@@ -93,7 +93,7 @@ def _iter_statements(source: str) -> Iterator[Statement]:
     lines = source.split("\n")
     terminated_lines = (f"{line}\n" for line in lines)
     depth = 0
-    first_line = None  # The number of the line on which the current statement began, if one has.
+    first_line = None  # The line number at which the current statement began. None between statements.
     with suppress(SyntaxError, ValueError, tokenize.TokenError):
         for token in tokenize.generate_tokens(terminated_lines.__next__):
             line_number, _ = token.start
