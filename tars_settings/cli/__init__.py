@@ -14,10 +14,12 @@ from typing import NoReturn
 def main() -> NoReturn:
     """Run the command in `sys.argv`, and raise SystemExit with its exit code."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
-        if getattr(sys, name) is None:  # The process was started with this descriptor closed.
+        # Python sets a stream to None if the process starts with that descriptor closed. Using the stream would fail.
+        if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, mode, encoding="utf-8"))  # noqa: SIM115
     if isinstance(sys.stdout, TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")  # The terminal's encoding may not cover all of Unicode.
+        # Print an escape sequence for a character that the terminal's encoding lacks, instead of raising an error.
+        sys.stdout.reconfigure(errors="backslashreplace")
     try:
         if instruction := os.environ.get("_TARS_SETTINGS_COMPLETE"):
             from tars_settings.cli.completion import complete
@@ -28,14 +30,17 @@ def main() -> NoReturn:
         sys.exit(run(sys.argv[1:]))
     except KeyboardInterrupt:  # Ctrl-C during the imports, before `run` can handle it.
         sys.exit(130)
-    except BrokenPipeError:  # The reader closed the pipe, as `head` does.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # The flush at exit would fail again.
+    except BrokenPipeError:
+        # The program that reads the output has closed the pipe, as `head` does. Redirect stdout to the null device, or
+        # Python's flush at exit would raise the same error again.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(1)
 
 
 def start() -> NoReturn:
     """Run `main` as the console script, and skip interpreter shutdown, which is a noticeable part of a short run."""
-    gc.set_threshold(100_000)  # Imports and statuses create many objects but few cycles, so collections find little.
+    # Collect garbage less often, to save time: a command creates many objects, but few reference cycles.
+    gc.set_threshold(100_000)
     try:
         main()
     except SystemExit as exit_:

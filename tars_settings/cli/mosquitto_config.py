@@ -14,7 +14,10 @@ class MosquittoConfig(Struct, frozen=True):
 
     ports: list[int]
     has_persistence: bool
-    """Whether any file turns it on. The high-availability guide turns it off again, on purpose."""
+    """Whether any file turns persistence on, even if a later one turns it off.
+
+    The high-availability guide turns it off in a later file on purpose, which `doctor` must not report.
+    """
     has_persistence_location: bool
 
 
@@ -23,7 +26,8 @@ def read_mosquitto_config(path: Path) -> MosquittoConfig:
     main_text = path.read_text(encoding="utf-8", errors="replace")
     texts = [main_text]
     for directory in re.findall(r"^\s*include_dir\s+(.*\S)", main_text, re.MULTILINE):
-        for included in (path.parent / directory).iterdir():  # `glob` would hide that the directory is unreadable.
+        # `iterdir` raises OSError for an unreadable directory, whereas `glob` would silently find nothing.
+        for included in (path.parent / directory).iterdir():
             if included.suffix == ".conf":
                 texts.append(included.read_text(encoding="utf-8", errors="replace"))
     text = "\n".join(texts)
@@ -46,6 +50,7 @@ def find_file_with_persistence(directory: Path) -> Path | None:
 
 def _enables_persistence(text: str) -> bool:
     has_option = re.search(r"^\s*persistence\s+(true|1)", text, re.MULTILINE)
-    # mosquitto 2.1 recommends a plugin, and does not start if the option is on too.
+    # mosquitto 2.1 recommends a persistence plugin instead of the option. The plugin must count, or `doctor` would
+    # advise `persistence true`, and mosquitto does not start with both.
     has_plugin = re.search(r"^\s*(global_plugin|plugin|plugin_load)\s.*persist[^/\n]*$", text, re.MULTILINE)
     return bool(has_option or has_plugin)

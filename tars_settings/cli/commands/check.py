@@ -23,7 +23,7 @@ _SECTIONS: dict[Kind, tuple[str, str, Style]] = {
 }
 """The JSON field, the table heading and the style for each kind of finding."""
 _EXIT_CODES: dict[Kind, int] = {"problem": 1, "unverified": EXIT_UNVERIFIED, "lost": EXIT_DIFFERENT}
-"""The most severe first."""
+"""The exit code for each kind of finding that fails the check. If several kinds occur, the first one here wins."""
 
 
 @command(
@@ -45,7 +45,8 @@ def check(classes: Sequence[str]) -> Iterator[Result]:
         if not all(path.partition(":")):
             raise UsageError(f"{path} is not a class: expected MODULE:CLASS, such as app.config:Stt")
     with ExitStack() as stack:
-        connect = cache(lambda: stack.enter_context(tars_settings.Fleet()))  # An import error needs no broker.
+        # Connect on first use, so that a class that fails to import is reported even without a reachable broker.
+        connect = cache(lambda: stack.enter_context(tars_settings.Fleet()))
         services = check_in_child(classes, lambda request: collect_evidence(connect(), *request))
     kinds = kinds_in(services)
     exit_code = next((code for kind, code in _EXIT_CODES.items() if kind in kinds), 0)

@@ -72,7 +72,8 @@ class DemoFleet(InMemoryFleet):
 def demo(ui: bool, browser: bool) -> Iterator[Result]:
     """Serve the web UI until interrupted, or play the scenario, pausing between steps on a terminal."""
     if ui:
-        from tars_settings.ui.local_server import serve  # Requires the `ui` extra.
+        # Imported here, so that the demo without --ui works without the optional `ui` dependencies.
+        from tars_settings.ui.local_server import serve
 
         with DemoFleet() as fleet:
             workers = start_assistant(fleet)
@@ -106,7 +107,7 @@ def _start_stt_worker(fleet: InMemoryFleet, room: str) -> Live[SttSettings]:
 
 @contextmanager
 def _listening(workers: Workers) -> Iterator[None]:
-    """Stand in for the workers' message loops during the block."""
+    """Make each worker transcribe regularly during the block, so that a rollout has work to count."""
     is_done = threading.Event()
 
     def listen() -> None:

@@ -26,7 +26,8 @@ def export(file: str) -> Result:
     if is_standard_output(file):
         return Result([json.loads(line) for line in lines], lines, notes, is_verbatim=True)
     write_private_file(Path(file), b"".join(line + b"\n" for line in lines))
-    # The services are named because a broker's ACL can hide others without any error.
+    # Name the exported services, so that the user can notice a gap: a broker's ACL can hide a service without any
+    # error.
     services = sorted({service_of(scope) for scope in snapshot.scopes()})
     if services:
         names = list_names(services, MAX_NAMES)

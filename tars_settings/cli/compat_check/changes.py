@@ -28,7 +28,7 @@ class ReleaseChanges:
         self._model = model
         self._running = running
         self.has_digests = bool(running) and all(schema.code is not None for schema in running)
-        """Whether the running validators are known. Older versions do not publish digests."""
+        """Whether the worker has published digests of its validators' code. Older versions do not."""
 
     def before(self, key: str) -> list[Schema]:
         """Return the running definitions of a setting. Empty if it is new."""
@@ -38,7 +38,7 @@ class ReleaseChanges:
         return definitions
 
     def accepts_old_values(self, key: str) -> bool:
-        """Return whether nothing suggests that the release rejects a value that the running class accepts."""
+        """Return whether, as far as is known, the release accepts every value that the running class accepts."""
         name = f"field:{top_level_field(key)}"
         is_wider = any(self._decodes_alike(new, old) for new, old in self._compatible_definitions(key))
         return is_wider and not self.is_code_changed(name) and not self._are_inputs_changed(name, key)
@@ -78,7 +78,7 @@ class ReleaseChanges:
         return found
 
     def is_code_changed(self, name: str) -> bool:
-        """Return whether an entry of `fingerprints` is known to differ."""
+        """Return whether the code behind a name from `fingerprints`, such as `field:port`, is known to have changed."""
         digest = self.code[name].digest if name in self.code else None
         return self.has_digests and all((schema.code or {}).get(name) != digest for schema in self._running)
 
@@ -140,7 +140,7 @@ class ReleaseChanges:
 
     def _has_same_definition(self, key: str) -> bool:
         name = f"default:{top_level_field(key)}"
-        # Such a default differs between hosts, so its source code is compared instead.
+        # A computed default can differ between hosts, so it counts as unchanged if its source code is unchanged.
         is_computed = name in self.code and not self.is_code_changed(name)
         for new, old in self._compatible_definitions(key):
             if is_computed or self._has_same_defaults(key, new, old):
@@ -149,7 +149,8 @@ class ReleaseChanges:
 
     def _has_same_defaults(self, key: str, new: Schema, old: Schema) -> bool:
         if new.secret and UNSET in (new.default, old.default):
-            return True  # A secret's default is not published.
+            # Workers do not publish the default of a secret, so there is nothing to compare.
+            return True
         new_parts = [(key, new), *new.settings(f"{key}.")]
         old_parts = [(key, old), *old.settings(f"{key}.")]
         if len(new_parts) != len(old_parts):
@@ -161,9 +162,10 @@ class ReleaseChanges:
         return True
 
     def _is_left_to_enclosing_default(self, key: str, part: Schema) -> bool:
-        """Return whether a nested field's default is unpublished only because of the default of its model.
+        """Return whether a nested field has no published default only because the enclosing model's default decides it.
 
-        Workers up to 0.5.0 publish the default of the field's class instead, which is no sign of a change.
+        Workers up to 0.5.0 publish the default from the nested class in that case, so the difference is no sign of a
+        change.
         """
         path = path_to(self._model, key)
         if len(path) < 2 or part.default is not UNSET:
@@ -202,7 +204,8 @@ def _includes_option(new: Schema, old: Schema) -> bool:
     """Return whether one member of a union allows every value that another allows."""
     if new.type != old.type:
         return False
-    if new.format != old.format and OPEN_FORMAT not in (new.format, old.format):  # Older versions do not publish it.
+    # Older versions of tars-settings never publish `OPEN_FORMAT`, so having it on one side only is no sign of a change.
+    if new.format != old.format and OPEN_FORMAT not in (new.format, old.format):
         return False
     if new.pattern and new.pattern != old.pattern:
         return False

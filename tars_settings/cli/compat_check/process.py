@@ -59,7 +59,8 @@ def check_in_child(
     paths: Sequence[str], respond: Callable[[Request], object], timeout_s: float = TIMEOUT_S
 ) -> Findings:
     """Check the classes at *paths*, such as `app.config:Stt`. Raises UsageError if one cannot be loaded."""
-    # An empty broker URL also disables the fleet in a dotenv file, so the module cannot become a worker.
+    # The imported application must not join the real fleet as a worker. So remove the TARS_SETTINGS_* variables, and
+    # set an empty broker URL, which also disables a fleet that a dotenv file configures.
     environment = {name: value for name, value in os.environ.items() if not name.startswith(PREFIX)}
     environment[f"{PREFIX}BROKER"] = ""
     command = [sys.executable, "-P", "-c", _PROGRAM, json.dumps(sys.path), *paths]
@@ -71,7 +72,8 @@ def check_in_child(
     try:
         while isinstance(message := messages.get(timeout=timeout_s), Request):
             response = pickle.dumps(respond(message))
-            with suppress(OSError):  # The next message reports that the child has exited.
+            # The write fails if the child has exited. `_receive` then queues None, which is reported below.
+            with suppress(OSError):
                 child.stdin.write(response)
                 child.stdin.flush()
     except Empty:
@@ -91,7 +93,8 @@ def check_in_child(
 
 
 def _receive(stream: IO[bytes], messages: SimpleQueue[Any]) -> None:
-    with stream, suppress(Exception):  # The stream ends, possibly in the middle of a message.
+    # Reading raises when the child closes the pipe, possibly in the middle of a message. None then marks the end.
+    with stream, suppress(Exception):
         while True:
             messages.put(pickle.load(stream))
     messages.put(None)

@@ -31,7 +31,7 @@ from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.snapshot import Snapshot, select
 
 UNKNOWN_SOURCE = "unknown"
-"""The source of a local value that overrides the fleet, if nothing else is known about it."""
+"""The source name for a local value that overrides pushed values, if the worker has not said where it comes from."""
 _REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", DEFAULTS_SOURCE)
 _HOST_ARGUMENTS = ("_env_file", "_secrets_dir", "_cli_")
 """The prefixes of the constructor arguments that would read this host's files or command line."""
@@ -98,7 +98,10 @@ class _Substitutes:
         return replace(known, values=values, above=above)
 
     def work_around(self, attempt: Attempt[Settings]) -> bool:
-        """Substitute something for each key that failed validation, where allowed. Return whether anything changed."""
+        """For each key that failed validation, try its next placeholder, or else exempt its field if that is allowed.
+
+        Return whether anything changed, so that another attempt is worthwhile.
+        """
         last_problems = {problem.key: problem for problem in attempt.problems if problem.key}
         has_changed = False
         for key, problem in last_problems.items():
@@ -149,7 +152,8 @@ def dry_run(
     named = use_field_names(model, resolve_shared_names(model, assignments))
     with _as_on_worker(model, keyed):
         known = _read_sources(release, keyed)
-        while True:  # Ends, because each retry uses up a placeholder or exempts another field.
+        # This loop ends, because each retry uses up a placeholder or exempts another field from validation.
+        while True:
             local = substitutes.fill_in(known)
             resolver = _Resolver(model, local, substitutes.exempted_values)
             attempt = resolver.attempt(named)
@@ -221,8 +225,10 @@ def _variables_from(source: str, keyed: Sequence[tuple[str, LocalInput]]) -> dic
         if local.source != source or not local.variable:
             continue
         if new_key and local.value is UNSET:
-            continue  # It gets a placeholder.
-        # The variable of a removed field still reaches the enclosing model, which may forbid it.
+            # The worker did not disclose this value, so `_Substitutes` supplies a placeholder instead.
+            continue
+        # Skip an environment variable only if neither the release nor the running class has a setting for it. The
+        # variable of a removed nested field still reaches the enclosing model, which may forbid extra fields.
         if source == ENVIRONMENT and not new_key and not local.key:
             continue
         variables[local.variable] = "unknown" if local.value is UNSET else str(local.value)
@@ -242,7 +248,8 @@ def _read_sources(release: Release, keyed: Sequence[tuple[str, LocalInput]]) -> 
     local = reader.__provenance__.local
     reported = _reported_by_source(model, keyed)
 
-    sources: dict[str, dict[str, Any]] = {}  # From the highest priority to the lowest.
+    # The values of each source, inserted from the highest priority to the lowest.
+    sources: dict[str, dict[str, Any]] = {}
     for source in (UNKNOWN_SOURCE, SOURCE_NAMES["CliSettingsSource"]):
         sources[source] = reported.get(source, {})
     for class_name, read_here in local.by_source.items():

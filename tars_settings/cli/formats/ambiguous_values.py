@@ -16,7 +16,8 @@ _LEADING_ZERO = re.compile(r"[-+]?0\d")
 def warn_of_boolean_strings(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> None:
     """Warn about each string such as `false` or `no` that no type converts, so that workers get a truthy string."""
     schema = snapshot.schema(scope)
-    if not schema.properties:  # No worker has reported its settings, so any of them may be a `bool`.
+    # No worker has reported its settings. Any of them may be a `bool`, which converts the string, so do not warn.
+    if not schema.properties:
         return
     for key, value in snapshot.mask(scope, values).items():
         for name, scalar, parts in _walk_scalars(key, value, schema.find(key)):
@@ -35,7 +36,7 @@ def warn_of_leading_zeros(values: Mapping[str, Any]) -> None:
     for key, value in values.items():
         for name, scalar, _ in _walk_scalars(key, value, []):
             if isinstance(scalar, Number) and _LEADING_ZERO.match(scalar):
-                # The message omits the number, which can be a secret.
+                # The warning leaves out the number itself, which can be a secret such as a PIN.
                 warn(
                     f"{name} has a leading zero, and is read as a decimal number. "
                     "For an octal number, start it with 0o. For a string, put it in quotes"

@@ -18,7 +18,10 @@ _TOML_TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
-"""Closing quotes are optional, so that no text is scanned twice. The parser reports a missing one."""
+"""Matches the dots and separators of TOML, and the strings and comments in which dots do not count.
+
+Closing quotes are optional, so that an unclosed string is not scanned twice. The parser reports the missing quote.
+"""
 
 
 def require_short_toml_keys(text: str) -> None:
@@ -58,7 +61,10 @@ class Budget:
 
 
 class YamlBudget(Budget):
-    """Counts YAML parser events, because PyYAML already expands `<<` and recurses while it loads."""
+    """Measures a YAML file from its parser events, before it is loaded.
+
+    Measuring the loaded data would be too late, because PyYAML expands `<<` and recurses while it loads.
+    """
 
     def __init__(self) -> None:
         super().__init__("its anchors expand to", "Use fewer aliases, or split the file")
@@ -74,7 +80,8 @@ class YamlBudget(Budget):
             if isinstance(event, yaml.AliasEvent):
                 if any(anchor == event.anchor for anchor, _ in parents):
                     raise RecursionError
-                self.spend(sizes.get(event.anchor, 0))  # The loader reports an unknown alias.
+                # An alias costs as much as its anchor. An unknown alias costs nothing, as the loader will reject it.
+                self.spend(sizes.get(event.anchor, 0))
             elif isinstance(event, yaml.ScalarEvent):
                 self.spend(len(event.value.encode(errors="replace")), values=1)
                 sizes[event.anchor] = self.spent_bytes - start

@@ -33,7 +33,7 @@ EXIT_UNVERIFIED = 5
 UNCHANGED = "Nothing was changed."
 """Printed whenever the user declines a prompt."""
 MAX_ROWS = 5_000
-"""Caps a table on a terminal, because any member of the fleet can invent workers. `--json` shows all rows."""
+"""The most rows of a table on a terminal, because any member of the fleet can invent workers. `--json` shows all."""
 PROGRESS_INTERVAL_S = 1.0
 """How long a step runs before its status line appears, and the time between updates."""
 PASTE_INTERVAL_S = 0.1
@@ -60,15 +60,18 @@ def show(result: Result, as_json: bool) -> None:
     """Print a result. Raises StorageError if stdout cannot be written, for example on a full disk."""
     try:
         if as_json:
-            write(json.dumps(result.data, default=_to_plain))  # JSON escapes terminal control characters.
+            # `json.dumps` escapes control characters, so this output is safe for a terminal without `printable`.
+            write(json.dumps(result.data, default=_to_plain))
         else:
             _show_text(result)
         sys.stdout.flush()
-    except BrokenPipeError:  # `main` exits quietly when the reader closes the pipe.
+    except BrokenPipeError:
+        # The reader has closed the pipe, as `head` does. That is no StorageError: `main` exits quietly.
         raise
     except OSError as error:
         with suppress(OSError):
-            sys.stdout.close()  # The flush at exit would fail again.
+            # Close stdout, or Python's flush at exit would raise the same error again.
+            sys.stdout.close()
         raise StorageError(f"the output cannot be written: {error.strerror}") from None
     for note in result.notes:
         warn(note)
@@ -79,7 +82,8 @@ def is_standard_output(file: str) -> bool:
 
     If it does, the command must print nothing else there.
     """
-    with suppress(OSError):  # The file may not exist yet, and Windows has no /dev/stdout.
+    # `samefile` raises if the file does not exist yet, and on Windows, which has no /dev/stdout.
+    with suppress(OSError):
         return file == "-" or os.path.samefile(file, "/dev/stdout")
     return False
 
@@ -141,7 +145,8 @@ def ask_yes_or_no(question: str, *, default: bool | None = None) -> bool | None:
     while is_interactive():
         warn(styled(f"{question} [{choices}]:", "strong"), end=" ")
         line = sys.stdin.readline()
-        if not line:  # Ctrl-D, which leaves the cursor after the question.
+        if not line:
+            # The user has pressed Ctrl-D, which leaves the cursor after the question. End that line.
             warn("")
             return None
         answer = answers.get(line.strip().lower())
@@ -155,7 +160,8 @@ def prompt_hidden(question: str) -> str:
     try:
         import select
         import termios
-    except ImportError:  # Windows
+    except ImportError:
+        # Windows has no `termios`, so use `getpass`, which reads a single line.
         return getpass(printable(question))
     terminal = sys.stdin.fileno()
     shown = termios.tcgetattr(terminal)
@@ -171,7 +177,8 @@ def prompt_hidden(question: str) -> str:
     finally:
         termios.tcsetattr(terminal, termios.TCSAFLUSH, shown)
         warn("")
-    if any(len(line.rstrip(b"\n")) >= 4095 for line in lines):  # The terminal silently truncates longer lines.
+    # The terminal silently cuts a line at 4095 bytes, so a line of that length is probably an incomplete secret.
+    if any(len(line.rstrip(b"\n")) >= 4095 for line in lines):
         raise UsageError("the terminal truncated a long line: save the value in a file, and use KEY@FILE")
     return b"".join(lines).decode(sys.stdin.encoding, "surrogateescape").rstrip("\r\n")
 
@@ -200,7 +207,8 @@ def show_if_slow(description: Description) -> Iterator[None]:
 
     def update() -> None:
         if not is_done.wait(PROGRESS_INTERVAL_S):
-            with suppress(OSError), progress() as show_progress:  # The terminal may be gone.
+            # If the terminal is gone, writing raises OSError. The block then goes on without a status line.
+            with suppress(OSError), progress() as show_progress:
                 while True:
                     text = description if isinstance(description, str) else description()
                     show_progress(f"{text} ({format_duration(time.monotonic() - start_s)})")
@@ -208,7 +216,8 @@ def show_if_slow(description: Description) -> Iterator[None]:
                         break
 
     thread = threading.Thread(target=update, name="tars-settings-progress", daemon=True)
-    with suppress(RuntimeError):  # The step works without a status line if no thread can be started.
+    # `start` raises RuntimeError if the process can have no more threads. The block then runs without a status line.
+    with suppress(RuntimeError):
         thread.start()
     try:
         yield

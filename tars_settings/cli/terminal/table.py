@@ -18,11 +18,11 @@ PIPE_HINT = "Pipe the output to see everything."
 GAP = "  "
 UNDER_ROW_INDENT = 4
 MIN_TRUNCATED_WIDTH, AMPLE_TRUNCATED_WIDTH = 16, 24
-"""A truncated column grows beyond the second width only when no other column has to wrap."""
+"""How narrow a truncated column may become, and the width beyond which it grows only if no other column must wrap."""
 MIN_WRAPPED_WIDTH, MIN_PARAGRAPH_WIDTH = 24, 32
-"""How narrow a wrapped column may become, if its cells are a few words or whole sentences."""
+"""How narrow a wrapped column may become: the first width for cells of a few words, the second for whole sentences."""
 MAX_PADDED_WIDTH = 300
-"""In a pipe, a wider cell does not widen its column, or one large value would pad every row."""
+"""The widest cell that sets a column's width in piped output. Otherwise one large value would pad every row."""
 
 Overflow = Literal["keep", "wrap", "truncate", "drop"]
 """What a narrow terminal does to a column. Identifiers use `keep`, and messages that must be read use `wrap`."""
@@ -34,7 +34,7 @@ class Column(Struct, frozen=True):
     heading: str
     overflow: Overflow = "wrap"
     hides_repeats: bool = False
-    """Whether a cell is blank on a terminal if the row above is the same up to this column."""
+    """Whether a terminal leaves a cell blank if it, and all cells to its left, repeat the row above."""
 
 
 class Table(Struct, frozen=True):
@@ -175,7 +175,9 @@ def _fit_row(
         if columns[index].overflow == "truncate":
             cell = truncate(cell, size, ellipsis)
         lines = wrap(cell, size)
-        if beside and max(map(measure, lines)) > size:  # A long word, such as a URL or a command.
+        if beside and max(map(measure, lines)) > size:
+            # A word that cannot be broken, such as a URL or a command, is wider than its column. Move the cell under
+            # the row, unless it is in the first column.
             under[index] = cell
             lines = []
         beside.append(lines)

@@ -32,7 +32,8 @@ def measure(line: str | Line) -> int:
 
 
 def _measure_character(char: str) -> int:
-    is_hangul_tail = "\u1160" <= char <= "\u11ff"  # The vowel or final consonant of a decomposed syllable.
+    # The vowel or final consonant of a decomposed Korean syllable has no width: it shares the first consonant's cells.
+    is_hangul_tail = "\u1160" <= char <= "\u11ff"
     if is_hangul_tail or (category(char) in ("Mn", "Me", "Cf") and char != "\N{SOFT HYPHEN}"):
         return 0
     return 2 if east_asian_width(char) in ("W", "F") else 1

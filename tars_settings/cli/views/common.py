@@ -25,7 +25,7 @@ from tars_settings.text import author, list_names, to_text
 MAX_IDENTICAL_NOTES = 3
 """If more workers than this have the same note, they are counted instead of listed."""
 MAX_REPEATED_LENGTH = 40
-"""A terminal shows a longer note only for the first of its workers."""
+"""If workers share a note that is longer than this, a terminal shows it once, and "the same" for the others."""
 SAME_NOTE = Span("the same", "dim")
 KEY_COLUMN = Column("KEY", "keep")
 VALUE_COLUMN = Column("VALUE", "truncate")
@@ -57,7 +57,7 @@ def note_style(*, is_problem: bool) -> Style:
 def group_notes(
     notes: Iterable[tuple[str, *tuple[Span, ...]]], worker_names: WorkerNames | None = None
 ) -> list[tuple[str | Span, ...]]:
-    """Return `(worker, *note)` rows. Workers with the same note share a row if they are many, or fill a group."""
+    """Return `(worker, *note)` rows. Workers with the same note are summarised if they are many, or a whole group."""
     workers: defaultdict[tuple[Span, ...], list[str]] = defaultdict(list)
     for worker, *note in notes:
         workers[tuple(note)].append(worker)
@@ -160,7 +160,8 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
     """Return a value that no longer applies and its replacement for `--json`, with secrets masked."""
 
     def mask(value: Any, source: Assignment) -> Any:
-        # The snapshot knows only the secrets that are in effect, which these values may not be.
+        # `snapshot.mask` knows only the secret flags of values that are in effect. These two values may not be in
+        # effect, so check their own flags too.
         is_secret = lost.is_secret or source.is_secret
         return mask_value(snapshot.mask(lost.scope, {lost.key: value})[lost.key], is_secret)
 
@@ -202,7 +203,10 @@ def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacem
 
 
 def _promoted_at(snapshot: FleetSnapshot, value: Assignment) -> int:
-    """Return `for_all_at`, or 0 if the value remains from a rollout that is no longer running or is overdue."""
+    """Return the Unix time at which a canary value is due to be promoted to all workers.
+
+    Return 0 if the value is no canary of a running rollout, or if that time has passed.
+    """
     rollouts = snapshot.rollouts(value.scope) if for_all_at(value) > snapshot.pushes.now() else []
     is_running = any(it.state == "running" and (value.scope, value.epoch) in it.pushes for it in rollouts)
     return for_all_at(value) if is_running else 0
@@ -229,7 +233,8 @@ def describe_rollout_conflicts(snapshot: FleetSnapshot, scope: str, changes: Cha
         for value in snapshot.assignments(related):
             if is_canary(value) and keys.overlaps(value.key):
                 stages.add((value.scope, value.epoch))
-    if not stages:  # Reading rollouts takes the whole history.
+    # Return early, because `snapshot.rollouts` reads the whole history, which is slow.
+    if not stages:
         return []
     rollouts = [rollout for rollout in snapshot.rollouts(scope) if not stages.isdisjoint(rollout.pushes)]
     return [other.warning for other in find_open(snapshot.pushes, rollouts)]

@@ -40,7 +40,8 @@ def _preview(fleet: Fleet, plan: PlannedPush, snapshot: FleetSnapshot, after: Fl
     lines += diff_lines(effects.differences, formatter)
     lines += [Line(Span(f"  = {format_key(snapshot, scope, key)}: unchanged", "dim")) for key in effects.unchanged]
     lines += impact_lines(describe_caveats(snapshot, effects))
-    changes = _whole_values(fleet, snapshot, after, plan) if is_json() else []  # They can need a query.
+    # Only --json prints the whole values. Skip them otherwise, because finding them can take a query to a worker.
+    changes = _whole_values(fleet, snapshot, after, plan) if is_json() else []
     data = {"scope": scope, "changes": changes, **to_builtins(effects)}
     conflicts = describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan))
     return Result(data, lines, [*plan.objections, *conflicts])
@@ -76,7 +77,8 @@ def _whole_values(
     for key in changes.keys:
         if key in current:
             present = current[key]
-        else:  # The key is a nested model, or an entry of a dict.
+        else:
+            # The key is a nested model or a dict entry, not a setting, so show the settings below or above it.
             present = {other: value for other, value in current.items() if overlap(other, key)}
         described.append({"key": key, "present": present, "new": new.get(key), "is_unset": key not in new})
     return described
