@@ -8,16 +8,16 @@ PROBE_NAMES = {
     *("health", "healthy", "healthz", "_health", "healthcheck", "health-check", "heartbeat"),
     *("live", "livez", "liveness", "ready", "readyz", "readiness", "ping", "up", "metrics"),
 }
-"""Requests whose path ends in one of these are counted apart, so that their successes hide no failures."""
+"""The last path segments of health probes. Probes are counted separately, or their successes would hide failures."""
 
 
 def subject_of(path: str) -> str:
-    """Return the subject under which the request for a path is counted."""
+    """Return the name under which a request for this path is counted: `probes` or `requests`."""
     return PROBES if path.rstrip("/").rpartition("/")[2] in PROBE_NAMES else REQUESTS
 
 
 def record_status(request: Unit, status: int) -> None:
-    """Count a response. A 503 is deliberate, as from a readiness probe, so it counts neither way."""
+    """Count a response. A 503 is neither a success nor a failure, because servers send it on purpose when not ready."""
     if status == 503:
         request.end(UnitOutcome.UNDECIDED)
     elif status >= 500:
