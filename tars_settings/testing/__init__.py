@@ -7,12 +7,14 @@ if TYPE_CHECKING:
     from tars_settings.testing.fleet import InMemoryFleet as InMemoryFleet
     from tars_settings.testing.overrides import override as override
 
-# pytest imports this package on every run to load the plugin, so these modules are imported lazily.
+# pytest imports this package on every run to load the plugin. `__getattr__` imports these modules only on first use, so
+# that test runs that do not need them start faster.
 _MODULES = {"InMemoryFleet": "fleet", "override": "overrides"}
 __all__ = list(_MODULES)
 
 
-if not TYPE_CHECKING:  # Type checkers would accept any misspelt name.
+# Hidden from type checkers, which accept any misspelt name in a module that has `__getattr__`.
+if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> Any:
         if name not in _MODULES:

@@ -18,7 +18,10 @@ _class_blocks: WeakKeyDictionary[Function, tuple[CreateManager, ...]] = WeakKeyD
 
 
 class Block:
-    """A context manager and decorator. That of `contextlib` would end before a coroutine or a generator starts."""
+    """A context manager that is also a decorator.
+
+    The decorator of `contextlib` does not do: it would exit before the body of a coroutine or a generator starts.
+    """
 
     def __init__(self, create: CreateManager) -> None:
         self._create = create
@@ -48,7 +51,11 @@ class Block:
             setattr(class_, name, self._wrap_test(member))
 
     def _wrap_test(self, test: Function) -> Function:
-        """Put this block inside those of the base classes and around the test's own, so that the most specific wins."""
+        """Wrap a test method in this block, so that the most specific block is innermost, and wins.
+
+        From the outside in, the order is: the blocks of base classes, this block, and the decorators of the test
+        itself.
+        """
         inherited = _class_blocks.get(test, ())
         for _ in inherited:
             test = cast("Any", test).__wrapped__
