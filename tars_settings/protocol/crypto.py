@@ -59,7 +59,8 @@ def decrypt(keys: Sequence[bytes], topic: str, payload: bytes) -> bytes | None:
             compressed = _open(payload[NONCE_BYTES:], topic.encode(), payload[:NONCE_BYTES], key)
             decompressor = zlib.decompressobj()
             content = decompressor.decompress(compressed, MAX_CONTENT_BYTES)
-        except (CryptoError, ValueError, zlib.error):  # ValueError: the payload is too short.
+        # A payload that is too short to hold a nonce and a tag raises ValueError instead of CryptoError.
+        except (CryptoError, ValueError, zlib.error):
             continue
         return content if decompressor.eof else None
     return None
@@ -121,7 +122,8 @@ def verify(public_key: str, purpose: str, fleet_id: str, body: bytes, signature:
         VerifyKey(bytes.fromhex(public_key)).verify(message, bytes.fromhex(signature))
     except (CryptoError, ValueError):
         return False
-    return len(signature) == 128  # `fromhex` ignores whitespace.
+    # `fromhex` ignores whitespace, so a signature with spaces would pass the check above. Allow only 128 hex digits.
+    return len(signature) == 128
 
 
 @lru_cache(1024)
@@ -142,12 +144,18 @@ class FleetKey(Struct, frozen=True):
     """
 
     root: str
-    """The first root's public key, whose id is the fleet id."""
+    """The fleet's first root public key. Its id is the fleet id."""
     service: str
     read_keys: tuple[bytes, ...]
-    """The first key encrypts. In a service key, each item is the `_all` subkey followed by the service's subkey."""
+    """The decryption keys, of which the first also encrypts.
+
+    If the fleet key is restricted to one service, each item is the subkey of `_all` followed by that of the service.
+    """
     later_roots: tuple[str, ...] = ()
-    """The pinned ids of later roots. They come from a separate environment variable, which older versions ignore."""
+    """The ids of the root keys that must follow the first one, if the root key was rotated.
+
+    They come from `TARS_SETTINGS_ROOT_ID`, a separate environment variable, which older versions ignore.
+    """
 
     @classmethod
     def create(cls, root: str, read_key: bytes) -> "FleetKey":
@@ -202,7 +210,7 @@ class FleetKey(Struct, frozen=True):
 
     @property
     def read_key_ids(self) -> tuple[str, ...]:
-        """The ids of the read keys. A service key has the same ids as the key that it was derived from (T8)."""
+        """The ids of the read keys. Restricting a fleet key to one service does not change these ids (T8)."""
         return tuple(map(short_hash, self.keys_for(ALL)))
 
     def with_last(self, read_key_ids: Collection[str]) -> "FleetKey":

@@ -17,7 +17,7 @@ class Connected(Event, frozen=True):
     is_frugal: bool = False
     """Whether this is a worker on a metered link to a broker with one server (R5).
 
-    It leaves the precautions for clusters and bridges to other peers.
+    Such a worker saves traffic: it sends no rebroadcasts, and skips the extra catch-up a minute after connecting.
     """
 
 
@@ -47,7 +47,10 @@ class Received(Event, frozen=True):
 
 
 class OtherReceived(Event, frozen=True):
-    """A message arrived that is not for the peer, such as a status. The peer's messages may be queued behind it."""
+    """A message arrived that the peer does not store, such as a status.
+
+    It still shows progress, because the messages that the peer awaits may be queued behind it.
+    """
 
     retained: bool
 
@@ -95,7 +98,7 @@ class GossipResumed(Event, frozen=True):
 
 
 class QuietRequired(Event, frozen=True):
-    """The broker sends retained messages late, so the current catch-up must see none for *quiet_s* (R9)."""
+    """The broker sends retained messages late, so the catch-up must not end until none has come for *quiet_s* (R9)."""
 
     quiet_s: float
 
@@ -117,7 +120,7 @@ class Publish(Struct, frozen=True):
     payload: bytes
     retain: bool = True
     expiry_s: int = 0
-    """When an MQTT 5 broker deletes the retained message, or 0 for never."""
+    """After how many seconds an MQTT 5 broker deletes the retained message, or 0 for never."""
 
 
 class Save(Struct, frozen=True):

@@ -95,8 +95,8 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
     Without it, two hosts that both raise a counter from 4 to 5 could sign identical deltas, and both report success.
     """
-    # Older versions ignore the next two fields, and apply the delta whatever they hold. This version must do the same,
-    # so it accepts any JSON here. The module `reasons` parses them.
+    # Older versions ignore the next two fields, and apply the delta whatever they hold. This version must apply the
+    # same deltas, so it accepts any JSON here. The module `reasons` parses both fields.
     rollback: Raw = ABSENT
     """`{"undo": N}` if the push undoes the one with epoch N, or `{"to": N}` if it restores the state after it (W7)."""
     rollout: Raw = ABSENT
@@ -199,7 +199,8 @@ class Journal(Struct, frozen=True, dict=True):
 
     def has_lone_surrogate_in(self, text: bytes) -> bool:
         """Return whether the delta with this JSON contains a lone surrogate. Readers do not apply such a delta (J2)."""
-        # `MARK` alone proves nothing: that byte can also occur as invalid UTF-8 in a field that the parser skips.
+        # The byte `MARK` replaces the backslash of a lone surrogate, but can also occur as invalid UTF-8 in a field
+        # that the parser skips. So the journal must be known to have a lone surrogate too.
         return self.has_lone_surrogate and MARK in text
 
     @cached_property
@@ -266,12 +267,14 @@ class Journal(Struct, frozen=True, dict=True):
         Keys are compared as they are stored, so that peers of all versions keep the same journals.
         """
         if self.line.version > other.line.version or self.has_lone_surrogate > other.has_lone_surrogate:
-            return False  # Some versions that can read `other` cannot read this journal.
+            # Keep *other*, because some older versions can read it but cannot read this journal.
+            return False
         missing = other.deltas_by_text.keys() - self.deltas_by_text.keys()
         return all(self._replaces(text, other.deltas_by_text[text]) for text in missing)
 
     def _replaces(self, text: bytes, delta: Delta | None) -> bool:
-        if delta is None:  # A newer version may be able to interpret it.
+        # This version cannot interpret the delta, but a newer one may, so the delta never counts as replaced.
+        if delta is None:
             return False
         keys = stored_keys(text, delta)
         if delta.epoch > self.last_epoch:
@@ -309,7 +312,9 @@ def parse_journal(
     if signed is None:
         return None
     body = parse_json(signed.body, JournalBody)
-    has_lone_surrogate = body is None  # The only defect that marking can mend.
+    # If parsing has failed, assume a lone surrogate (half of a UTF-16 pair), and try again with those marked. With any
+    # other defect, the second attempt fails too.
+    has_lone_surrogate = body is None
     if has_lone_surrogate:
         body = parse_json(mark_lone_surrogates(signed.body), JournalBody)
     if body is None or body.scope != scope:
@@ -332,7 +337,8 @@ def _parse_deltas(body: JournalBody, older: Iterable[Journal]) -> Deltas:
         known.update(journal.deltas_by_text)
     deltas: dict[bytes, Delta | None] = {}
     for text in map(bytes, body.deltas):
-        # J3: of a journal's deltas with one epoch, the later one wins. A repeated delta thus takes its last position.
+        # If a delta occurs twice, remove the first copy, so that the dict has it at its last position. The position
+        # matters: of two deltas with the same epoch, the later one wins (J3).
         earlier_copy = deltas.pop(text, None)
         deltas[text] = earlier_copy or known.get(text) or parse_delta(text)
     return deltas
@@ -353,7 +359,8 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     """Parse a delta. Return None if it is void: a field is missing or mistyped, or a key invalid or repeated (J2)."""
     text = bytes(data)
     delta = parse_json(data, Delta)
-    # A delta with a lone surrogate has no effect, but its keys are still needed, so that a later push can cover it.
+    # `MARK` stands for a lone surrogate (half of a UTF-16 pair). Such a delta has no effect, but parse it anyway:
+    # without its keys, no later push could replace it.
     if delta is None and MARK in text:
         delta = parse_json(replace_marks(text), Delta)
     if delta is None or _repeats_a_key(delta) or not all(map(is_key, delta.keys)):
@@ -384,7 +391,7 @@ def encode_delta(delta: Delta, previous: bytes = b"{}") -> bytes:
 
 
 def as_stored(text: bytes, delta: Delta) -> Delta:
-    """Return a delta with its keys in their wire format, including its markers. *text* is the delta's JSON."""
+    """Return a delta with its keys as they are stored: encoded, and with its markers. *text* is the delta's JSON."""
     return (parse_json(text, Delta) if _PREFIX in text else None) or delta
 
 
@@ -394,9 +401,12 @@ def stored_keys(text: bytes, delta: Delta) -> list[str]:
 
 
 def _markers_in(stored: Delta) -> list[str]:
-    """Return the markers of a delta in wire format. They only cover older entries, and change no setting (K2)."""
-    # Some markers look like entries: that of `a.küche` is `_entry.a._k_C3_BCche`. Such a key is a marker if it is unset
-    # and the same delta also has its decoded form, here `a.küche`.
+    """Return the markers of a stored delta: keys such as `_entry.quotas`, which change no setting.
+
+    A marker only lets a journal replace older journals that have entries of that dict (K2).
+    """
+    # The marker of a non-ASCII key looks like an encoded entry: that of `a.küche` is `_entry.a._k_C3_BCche`. Such a key
+    # counts as a marker if it is unset, and the same delta also has its decoded form, here `a.küche`.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
     escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
     return [key for key in stored.keys if is_marker(key) or key in escaped]
@@ -416,13 +426,15 @@ def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, D
     ordered = []
     for journal in sorted(journals, key=attrgetter("id")):
         for text, delta in journal.deltas_by_text.items():
-            if not journal.has_lone_surrogate_in(text):  # 0.1.0 would skip any journal that the delta is copied into.
+            # Leave out a delta with a lone surrogate: version 0.1.0 would skip the whole journal that it is copied to.
+            if not journal.has_lone_surrogate_in(text):
                 ordered.append((text, delta))
     for deltas in later:
         ordered.extend(deltas.items())
     result: dict[bytes, Delta | None] = {}
     for text, delta in ordered:
-        result.pop(text, None)  # The last of several identical deltas counts.
+        # If a delta occurs twice, remove the first copy, so that the dict has it at its last position.
+        result.pop(text, None)
         result[text] = delta
     return result
 
@@ -436,7 +448,8 @@ def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
     result = []
     seen: dict[str, set[bytes]] = {}
     for journal in reversed(journals):
-        # A delta in such a journal may have no effect, so it must not displace an earlier copy that does.
+        # This journal has a lone surrogate or a newer format, so some of its deltas have no effect. Do not add them to
+        # `seen`, or an earlier copy that does have an effect would be dropped.
         if journal.has_lone_surrogate or not journal.is_used:
             result.append(journal)
             continue
@@ -453,8 +466,9 @@ def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
     A covered journal is discarded. Of two that cover each other, the one with the higher id stays (J4). Of the rest,
     the 16 with the highest epochs stay, or fewer if they do not fit in one message (J5).
     """
-    # Copies of a line can differ in their signatures, so sort them to let every reader keep the same copy. They can
-    # also differ in the format version, which is unsigned: a copy with an altered one must not displace the original.
+    # Copies of one journal can differ in their signatures. Sort them, so that every reader keeps the same copy. The
+    # dict key includes the format version, because that is unsigned: a copy with an altered version must not displace
+    # the original.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
     kept = []

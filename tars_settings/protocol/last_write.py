@@ -20,8 +20,13 @@ class LastWriteIndex:
             self._last_permanent[key] = time
 
     def is_replaced(self, key: str, since: int, is_temporary: bool) -> bool:
-        """Return whether an assignment made at or after *since* supersedes an older one at this key."""
+        """Return whether an assignment recorded at or after the time *since* supersedes an older one to *key*.
+
+        *is_temporary* says whether that older assignment has a TTL.
+        """
         last = self._last if is_temporary else self._last_permanent
-        if last.get(key, -1) >= since:  # Fast path: a malicious writer can make peers compare millions of keys.
+        # Try the key itself before building its ancestors. Speed matters here, because a malicious writer can make
+        # peers compare millions of keys.
+        if last.get(key, -1) >= since:
             return True
         return "." in key and any(last.get(upper, -1) >= since for upper in keys_above(key))

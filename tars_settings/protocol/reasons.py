@@ -39,7 +39,7 @@ class RolloutStep(Struct, frozen=True, omit_defaults=True):
     groups: Annotated[tuple[str, ...], Meta(min_length=1)]
     """All planned canary groups, in order."""
     stage: _Count
-    """The index of the group whose stage the push starts or ends, or `len(groups)` for the push to the service."""
+    """The index in `groups` of the stage that the push starts or ends, or `len(groups)` for the final push."""
     bake_s: _Count
     """The bake time of each group."""
     grace_s: _Count = 0
@@ -67,7 +67,7 @@ class Push(Protocol):
     def rollout(self) -> RolloutStep | None: ...  # noqa: D102
 
 
-# Fields
+# Encoding and parsing a delta's `rollback` and `rollout` fields
 
 
 def encode_field(content: Rollback | RolloutStep | None) -> Raw:
@@ -94,7 +94,7 @@ def parse_rollout(field: Raw, scope: str) -> RolloutStep | None:
     return step if step.scope_in(service_of(scope)) == scope else None
 
 
-# The field, or else the marker
+# Finding a push's purpose: from those fields, or else from the phrase that starts its reason
 
 
 def rollback_of(push: Push) -> Rollback | None:
@@ -103,7 +103,7 @@ def rollback_of(push: Push) -> Rollback | None:
 
 
 def marked_rollback(reason: str) -> Rollback | None:
-    """Return the rollback that a reason's marker describes, or None for any other reason."""
+    """Return the rollback that a reason such as `take back push 3` describes, or None for any other reason."""
     marker = parse_marker(reason)
     if marker is None or marker.kind == "service":
         return None

@@ -20,7 +20,7 @@ from tars_settings.protocol.names import is_at_or_above, overlap, top_level_fiel
 
 
 def shadowed_values(assignments: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
-    """Return each shadowed assignment, paired with the assignment that overrides it.
+    """Return each assignment that a higher-precedence scope overrides, paired with the overriding assignment.
 
     *assignments* are in merge order: scope by scope, from the lowest precedence to the highest.
     """
@@ -36,7 +36,10 @@ def shadowed_values(assignments: Sequence[Assignment]) -> list[tuple[Assignment,
 
 
 def _find_shadowed(own: Sequence[Assignment], stronger: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
-    """Return the assignments of one scope whose value the *stronger* ones change, each with the last that does."""
+    """Return each of a scope's *own* assignments that is overridden, paired with the last one that overrides it.
+
+    *stronger* are the assignments of the scopes with a higher precedence.
+    """
     stronger_fields = {top_level_field(assignment.key) for assignment in stronger}
     contested = [assignment for assignment in own if top_level_field(assignment.key) in stronger_fields]
     if not contested:
@@ -75,9 +78,11 @@ def _find_winners(
             adding.append(origin)
     if contradicting:
         return contradicting
-    if adding:  # A dict has replaced a single value.
+    if adding:
+        # A stronger scope has put a dict in place of a single value, for example `audio.gain=1` over `audio=null`.
         return adding
-    # A dict from a lower scope may have replaced an intermediate null.
+    # No value is left at the key, so `origins` names no winner. For example, one stronger scope has wiped out
+    # `audio.gain` with `audio=null`, and a still stronger one has set `audio={"rate": 2}`.
     return [other for other in stronger if overlap(other.key, shadowed.key) and not other.is_unset]
 
 
@@ -98,7 +103,8 @@ def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]
     if not removed:
         return False
     kept = _set_keys(others, key)
-    # A whole object also decides the entries that it omits.
+    # A dict that was set as a whole, at *key* or above it, also decides the entries that it omits. The comparison of
+    # single entries below would miss those.
     if any(is_at_or_above(other, key) for other in (*removed, *kept)):
         return False
     return not any(overlap(one, other) for one, other in product(removed, kept))

@@ -16,7 +16,10 @@ _TO_BRACES = bytes.maketrans(b"[]", b"{}")
 _OTHERS = bytes(set(range(256)) - set(b'"[]{}'))
 
 MARK = b"\xff"
-"""Replaces the backslash in the escape of a lone surrogate. This byte never occurs in valid UTF-8."""
+"""The byte that replaces the backslash of a lone surrogate, such as the escape for half an emoji.
+
+It never occurs in valid UTF-8. See `mark_lone_surrogates`.
+"""
 _ESCAPES = re.compile(rb"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)|\\.")
 """Matches every JSON escape. The group captures lone surrogates."""
 
@@ -143,7 +146,7 @@ def mark_lone_surrogates(data: bytes) -> bytes:
 
 
 def replace_marks(data: bytes) -> bytes:
-    """Make marked JSON decodable by replacing each marked surrogate with U+FFFD."""
+    """Make the result of `mark_lone_surrogates` decodable, by replacing each lone surrogate with U+FFFD."""
     return re.sub(MARK + rb"u[dD][89a-fA-F]..", rb"\\ufffd", data)
 
 
@@ -152,11 +155,13 @@ def is_nested_too_deeply(text: bytes) -> bool:
     if b"\\" in text:
         text = text.replace(rb"\\", b"").replace(rb"\"", b"")
     quotes_and_braces = text.translate(_TO_BRACES, _OTHERS).replace(b'""', b"")
-    braces = b"".join(quotes_and_braces.split(b'"')[::2])  # Every second part is a string.
+    # Drop every second part: those lie between quotes, and a brace inside a string is not nesting.
+    braces = b"".join(quotes_and_braces.split(b'"')[::2])
     for _ in range(MAX_NESTING):
         if not braces:
             return False
-        braces = braces.replace(b"{}", b"")  # Removes the innermost level.
+        # Each round removes the innermost level. Braces that survive all rounds are nested too deeply.
+        braces = braces.replace(b"{}", b"")
     return bool(braces)
 
 

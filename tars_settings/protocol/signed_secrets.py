@@ -17,9 +17,9 @@ class SignedSecrets:
 
     def __init__(self, scope: str, journals: Iterable[Journal], writers: Mapping[str, Writer]) -> None:
         self._last = defaultdict[str, int](int)
-        """The epoch of the last push that marked each key."""
+        """The epoch of the last push that marked each key as secret."""
         self._last_below = defaultdict[str, int](int)
-        """The epoch of the last push that marked each key or one of its descendants."""
+        """The epoch of the last push that marked each key, or a key below it, as secret."""
         for journal in journals:
             for delta in journal.deltas:
                 for key in delta.secret:

@@ -23,7 +23,10 @@ def ends_at(value: Period | Assignment) -> int:
 
 
 class _Deadlines(NamedTuple):
-    """The times between which no value expires, and `ended_early` does not change."""
+    """The clock readings at which the values must be checked again.
+
+    While both clocks stay within these bounds, no value expires, and `ended_early` does not change.
+    """
 
     next_s: float
     """When the next TTL elapses, on the monotonic clock."""
@@ -33,12 +36,12 @@ class _Deadlines(NamedTuple):
     """The latest end of an `_EarlySpan` that is over."""
 
     def surround(self, now: Now) -> bool:
-        """Return whether both clocks are between these times."""
+        """Return whether both clocks are within these bounds, so that no value needs to be checked."""
         return now.s < self.next_s and self.last_unix_s <= now.unix_s < self.next_unix_s
 
 
 class _EarlySpan(NamedTuple):
-    """The readings of the wall clock which show that an expired value should still be in effect."""
+    """A range of wall clock readings. While the clock is in it, an expired value counts as having expired early."""
 
     start_unix_s: float = -math.inf
     end_unix_s: float = -math.inf
@@ -126,13 +129,19 @@ class TemporaryValues:
         return _Deadlines(next_s, next_unix_s, last_unix_s)
 
     def _find_early_span(self, period: Period, arrival: Now, now: Now) -> _EarlySpan:
-        """Return when an expired value counts as having expired early. The span is empty once its TTL has elapsed."""
-        if now.s < arrival.s + period.for_s:  # Only the wall clock has ended it.
+        """Return the wall clock readings at which an expired value counts as having expired early.
+
+        The span is empty once the monotonic clock shows that the whole TTL has elapsed.
+        """
+        if now.s < arrival.s + period.for_s:
+            # By the monotonic clock, the TTL has not elapsed. The value expired only because the wall clock passed its
+            # end, so it has expired early if the wall clock is set back to before that end.
             return _EarlySpan(end_unix_s=ends_at(period))
         if now.s >= self._loaded_s + period.for_s:
             return _EarlySpan()
-        # `load` has counted any error of the wall clock as elapsed time. A clock that reads a time before the push is
-        # still wrong, and one that is always behind shows the end of the TTL only in relation to the arrival.
+        # `load` counts any error of the wall clock as elapsed time, so the value may have expired too soon. The span
+        # starts at the push, because a clock that reads an earlier time is still wrong. It ends at most one TTL after
+        # the arrival, because a clock that is always behind reaches `ends_at` too late.
         end_unix_s = min(ends_at(period), arrival.unix_s + period.for_s)
         return _EarlySpan(period.at, end_unix_s - _ROUNDING_S)
 

@@ -16,13 +16,13 @@ from tars_settings.protocol.signed_lines import VERSION, SignedLine, encode_over
 PublicKey = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 ALL_GRANTS = "*"
 FREE_VERSIONS = 2**52
-"""Only an attacker with the root key would sign a document with a higher version."""
+"""The highest plausible version of a trust document. Only an attacker with the root key would sign a higher one."""
 MAX_LATER_LINES = 8
 """The maximum number of documents in a newer format that a peer relays."""
 
 
 class Writer(Struct, frozen=True):
-    """A named public key and its grants."""
+    """An operator who may sign pushes: a name, a public key, and the grants that say what the operator may set."""
 
     name: str
     key: PublicKey
@@ -77,7 +77,7 @@ class TrustDocument(Struct, frozen=True):
 
     @property
     def began_at(self) -> int:
-        """A Unix timestamp at or after the fleet's creation."""
+        """The fleet's creation time as a Unix timestamp, or else the earliest known time after it."""
         return self.since or self.at
 
     def writer(self, writer_id: str) -> Writer | None:
@@ -128,9 +128,9 @@ class Trust(Struct, frozen=True, dict=True):
     later_lines: tuple[SignedLine, ...] = ()
     """Newer documents from the current root, in a format that this version cannot read (M5)."""
     newest_with_old_keys: Signed | None = None
-    """The latest document that lists rotated read keys. Documents written by older versions omit them."""
+    """The latest document that lists rotated read keys. It is kept because an older version's successor omits them."""
     later_roots: tuple[str, ...] = ()
-    """The pinned ids of the roots that must follow the first one (T7)."""
+    """The ids of the root keys that must follow the first one. A rotation to any other root is ignored (T7)."""
 
     @property
     def fleet_id(self) -> str:

@@ -36,7 +36,7 @@ class Twins:
         self._pushes = {place: _order(copies[place]) for place in places}
 
     def number(self, writer_id: str, delta: Delta) -> int:
-        """Return the number of the push that a delta belongs to. It is 0 for a push without a twin."""
+        """Return the number of the push that a delta belongs to, or 0 if no other push has its writer and epoch."""
         pushes = self._pushes.get((writer_id, delta.epoch))
         return _find(pushes, delta) if pushes else 0
 
@@ -62,10 +62,11 @@ def is_part_of(part: Delta, push: Delta) -> bool:
     return (
         (part.epoch, part.at, part.for_s, part.by) == (push.epoch, push.at, push.for_s, push.by)
         and part.reason in ("", push.reason)
-        and part.nonce in ("", push.nonce)  # Version 0.1.0 drops the field.
+        # A copy may lack the nonce, because version 0.1.0 drops that field when it rewrites a journal.
+        and part.nonce in ("", push.nonce)
         and set(part.removed).issubset(push.removed)
         and part.values.keys() <= push.values.keys()
-        # As JSON, because 1 == True in Python.
+        # Compare the values as JSON. In Python, 1 == True, so two different pushes could look equal.
         and msgspec.json.encode(part.values) == msgspec.json.encode({key: push.values[key] for key in part.values})
     )
 
@@ -84,7 +85,11 @@ def _fullest_copies(deltas: Iterable[Delta]) -> list[Delta]:
 
 
 def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
-    """Return the fullest copy of each push, in order. Each copy comes with the age of the state that contains it."""
+    """Return the least compacted copy of each push, in the order in which the pushes apply.
+
+    Each item of *copies* is a position and a delta. The position says which version of the scope's journals contains
+    the delta, counting from the oldest.
+    """
     pushes = _fullest_copies(delta for _, delta in copies)
     states = defaultdict[int, list[int]](list)
     for age, delta in copies:
@@ -95,7 +100,9 @@ def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
         if len(set(present)) > 1:
             compared.update(present)
         elif present[0] in compared:
-            continue  # Compaction has dropped its twin, which says nothing about their order.
+            # This state holds only one push, because compaction has dropped the others of its epoch. An earlier
+            # state has already put them in order, so do not move the surviving push to the end.
+            continue
         for number in present:
             order = [*(other for other in order if other != number), number]
     return [pushes[number] for number in order]

@@ -31,7 +31,10 @@ class WorkerName(NamedTuple):
 
     @staticmethod
     def parse(text: str) -> "WorkerName":
-        """Parse any text, because any member can choose a name. An unknown suffix makes it an additional process."""
+        """Parse a name. Never fails, because any member of the fleet can publish a status under any name.
+
+        A name with an unknown suffix counts as an additional process of its host.
+        """
         service, _, process = text.partition("@")
         first, *rest = process.split("~")
         if rest == ["0"]:
@@ -72,14 +75,14 @@ class WorkerName(NamedTuple):
 
     @property
     def instance(self) -> str:
-        """What the processes of one host share, such as `pi-3` or `web~x7k`."""
+        """The part of the name that all processes of one host share, such as `pi-3` or `web~x7k`."""
         if self.is_placeholder:
             return f"{self.deployment}~0"
         return f"{self.deployment}~{self.host}" if self.deployment else self.host
 
     @property
     def process(self) -> str:
-        """The last level of the worker's topics."""
+        """The part after the `@`, such as `pi-3~2`. It is the last level of the worker's MQTT topics."""
         return f"{self.instance}~{self.number}" if self.is_additional else self.instance
 
     def __str__(self) -> str:

@@ -27,14 +27,20 @@ from tars_settings.protocol.store import JournalStore
 CHANGE_DELAY_S = 20.0
 """The delay before a changed topic is rebroadcast (P6)."""
 PRECAUTION_DELAY_S = 45.0
-"""The delay after connecting or after a replay (P7). One rebroadcast serves all peers that reconnect meanwhile."""
+"""The delay before a rebroadcast after this peer has connected, or a bridge has replayed a message (P7).
+
+One rebroadcast serves all peers that reconnect meanwhile.
+"""
 ECHO_S = 10.0
 """How long further copies of a message count as duplicates from the broker, not as replays by a bridge."""
 BURST = 5
 """How many rebroadcasts of a topic the rate limit allows without a pause (P9)."""
 EARLY_REBROADCASTS = 10
 EARLY_INTERVAL_S = 600
-"""The interval between the first rebroadcasts after a change, which a broker may not have written to disk yet."""
+"""The rate limit's interval for the first `EARLY_REBROADCASTS` after a change.
+
+It is shorter than `INTERVAL_S`, because a broker may not have written the change to disk yet.
+"""
 INTERVAL_S = 3600
 MAX_REMEMBERED_STAMPS = 8
 MAX_STAMP_BYTES = 200
@@ -53,7 +59,10 @@ class Stamp(Struct, frozen=True):
     """A random number that distinguishes concurrent rebroadcasts."""
 
     def wait_s(self, unix_s: float) -> float:
-        """Return the time until the next rebroadcast is allowed. A wait that only clock skew explains is ignored."""
+        """Return the time until the next rebroadcast is allowed.
+
+        A wait of more than one interval can only come from a wrong clock, so the result is then 0.
+        """
         wait_s = self.next - unix_s
         return wait_s if 0 < wait_s <= _interval_s(self.count) else 0.0
 
@@ -87,7 +96,7 @@ class _Topic:
     sent_bytes: float = math.inf
     """The size of this peer's last stamped rebroadcast, until the broker echoes it."""
     max_bytes: float = MAX_JOURNAL_BYTES
-    """The size above which the stamp is omitted."""
+    """The payload size above which a rebroadcast is sent without its stamp, so that the broker accepts it."""
     lacks_room: bool = False
     """Whether this peer's last rebroadcast omitted the stamp."""
 
@@ -126,7 +135,8 @@ class Rebroadcasts:
 
     def on_connected(self, store: JournalStore, now_s: float) -> None:
         """Schedule a rebroadcast of every topic, because the broker may have restarted with old messages (P7)."""
-        self._schedule.take_due(now_s)  # After an outage, these would be due on all peers at the same moment.
+        # Discard the rebroadcasts that fell due during the outage. Otherwise all peers would send theirs at once.
+        self._schedule.take_due(now_s)
         for topic in filter(store.lines, (store.topics.trust, *store.journal_topics())):
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
 
@@ -161,15 +171,21 @@ class Rebroadcasts:
                 self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
         elif topic in self._schedule.topics:
             self._schedule.cancel(topic, now_s)
-            if topic not in self._schedule.topics:  # A message that arrives too early does not cancel it.
+            # `cancel` does nothing during the first half of the delay, so check whether the rebroadcast is gone.
+            if topic not in self._schedule.topics:
                 state.has_changed = False
         elif stamp is None and not state.has_answered_unstamped and not state.lacks_room:
-            # This may be a replay or a rebroadcast. Answering only once keeps peers from answering each other forever.
+            # Without a stamp, a bridge's replay looks like another peer's rebroadcast. Schedule a rebroadcast for the
+            # first such message only, or peers could answer each other forever.
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
 
     def on_outdated(self, topic: str) -> None:
-        """Respond to the next message again. It may come from a second swap, which only looks like a repair (P7)."""
+        """Note that an outdated message has arrived, so that the next unstamped one schedules a rebroadcast again.
+
+        That next message may look like a repair, but come from two bridged brokers that swap their messages a second
+        time (P7).
+        """
         if state := self._topics.get(topic):
             state.has_answered_unstamped = False
 
@@ -187,7 +203,8 @@ class Rebroadcasts:
             state = self._topics[topic]
             wait_s = 0.0 if state.has_changed else state.stamp.wait_s(now.unix_s)
             if wait_s:
-                # From the moment that the limit allows a rebroadcast, another peer's cancels this one.
+                # `plan` lets another peer's message cancel a rebroadcast only after half the delay. Start half a delay
+                # early, so that cancelling works from the moment that the rate limit allows a rebroadcast.
                 self._schedule.plan(topic, now.s + wait_s - PRECAUTION_DELAY_S / 2, PRECAUTION_DELAY_S)
             else:
                 state.has_changed = False

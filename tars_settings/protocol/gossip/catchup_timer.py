@@ -47,7 +47,7 @@ class CatchUpTimer:
         self._backoff_s = RETRY_INTERVAL_S
 
     def on_finished(self, catch_up: CatchUp, now_s: float, *, follows_truncation: bool) -> None:
-        """Schedule the catch-up after this one. *follows_truncation* says whether the one before was truncated."""
+        """Schedule the next full catch-up. *follows_truncation* is true if the one before *catch_up* was truncated."""
         if catch_up.is_truncated and not follows_truncation:
             delay_s = FIRST_RETRY_S
         elif catch_up.is_truncated:

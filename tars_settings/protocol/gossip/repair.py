@@ -21,9 +21,9 @@ class Schedule:
         """By topic: the earliest time at which another peer's message cancels the repair, and the time it is due."""
         self._history: defaultdict[str, list[float]] = defaultdict(list)
         self._next_s: float | None = math.inf
-        """The earliest due time in `_planned`, or None if that repair was removed."""
+        """The cached earliest due time in `_planned`, or None if `next_s` must compute it again."""
         self._once_frequent: set[str] = set()
-        """The topics whose history has been long enough for `frequent`."""
+        """The topics that ever had more than `REPAIRS_BEFORE_BACKOFF` recent repairs. `frequent` checks only these."""
 
     @property
     def next_s(self) -> float:
@@ -48,7 +48,8 @@ class Schedule:
         due_s = now_s + delay_s + (delay_s or MAX_WAIT_S) * max(0.0, 1 + math.log(random) / math.log(1_000_000))
         excess = self.recent(topic, now_s) - REPAIRS_BEFORE_BACKOFF
         if excess >= 0:
-            # Back off, so that an attacker cannot make the fleet flood its own broker (P3).
+            # This topic has been repaired often, so double the wait with each further repair. Otherwise an attacker who
+            # keeps corrupting the topic could make the fleet flood its own broker (P3).
             backoff_s = min(BACKOFF_WINDOW_S, MAX_WAIT_S * 2.0 ** (excess + 1)) * (0.5 + random / 2)
             due_s = max(due_s, self._history[topic][-1] + backoff_s)
         self._planned[topic] = now_s + delay_s / 2, due_s
@@ -114,7 +115,7 @@ class RepairProbe:
         return Subscribe((self._topic,))
 
     def on_retained(self) -> None:
-        """Fail the check, because a late broker may have queued the document behind this retained message."""
+        """Fail the check, because a newer trust document may be queued behind the retained message that has arrived."""
         self._has_stayed_silent = False
 
     def on_subscribed(self, event: Subscribed) -> bool:

@@ -33,7 +33,7 @@ class ConfirmationRequests:
         self._due_s.pop(topic, None)
 
     def take_due(self, now_s: float) -> list[str]:
-        """Return the topics to request now. One request replaces all that are overdue."""
+        """Return the topics to subscribe to now. A topic with several overdue requests is returned once."""
         due = [topic for topic, times_s in self._due_s.items() if min(times_s) <= now_s]
         for topic in due:
             later_s = [due_s for due_s in self._due_s.pop(topic) if due_s > now_s]

@@ -66,7 +66,8 @@ def _with_markers(entry: StoredDelta, first_epochs: Mapping[str, int]) -> list[S
             if first_epoch is not None and first_epoch <= delta.epoch:
                 needs_marker.add(key)
         elif key < ENTRY:
-            # 0.4.0 applies keys alphabetically, so a marker for `QUOTAS` would remove the entries of its own delta.
+            # Version 0.4.0 applies a delta's keys alphabetically, and `QUOTAS` sorts before its marker `_entry.QUOTAS`.
+            # The marker would remove the entries that this very delta sets, so it must go into an earlier delta.
             above_early_entries.update(keys_above(key))
 
     result = []
@@ -101,7 +102,7 @@ def keep_covering(kept: Sequence[StoredDelta], replaced: Iterable[Journal]) -> l
         if not index.is_replaced(key, delta.epoch, delta.for_s > 0):
             index.add(key, delta.epoch, delta.for_s > 0)
             uncovered.append(_PrefixedKey(delta, key))
-    # A delta is not hashable, so its keys are grouped by its identity.
+    # Group the uncovered keys by delta. A delta is not hashable, so its `id` serves as the dict key.
     deltas = {id(delta): delta for delta, _ in uncovered}
     keys_by_delta = defaultdict[int, list[str]](list)
     for delta, key in uncovered:
@@ -128,7 +129,10 @@ def _tombstones_at(delta: Delta, journal_keys: Iterable[str]) -> StoredDelta:
 
 
 def tombstones(push: Delta, assignments: Iterable[Assignment]) -> list[str]:
-    """Return the entries in effect that a push removes. Version 0.4.0 needs them listed where a marker cannot help."""
+    """Return the keys of the dict entries that a push removes by replacing their dict.
+
+    If the push is temporary or cannot have markers, version 0.4.0 removes only the entries that it unsets by name.
+    """
     entries = {a.key for a in effective(assignments) if is_entry(a.key) and not a.is_unset}
     return sorted(key for key in entries.difference(push.keys) if push.omits(key))
 
@@ -141,10 +145,14 @@ def values_of_old_worker(
     *,
     reads_entries: bool,
 ) -> dict[str, Any]:
-    """Return the tree that an older version computes for one scope: 0.4.0 if it *reads_entries*, else any before it."""
+    """Return the nested values that an older version computes for one scope.
+
+    That version is 0.4.0 if *reads_entries* is true, and otherwise any earlier one.
+    """
     pushes = _read_as_old_worker(scope, journals, writers, reads_entries=reads_entries)
     later = LastWriteIndex()
-    # Both hold the assignments in effect, newest first. A key can be in effect twice: temporary, and permanent.
+    # `plain` and `entries` hold the assignments in effect, newest first. They are lists, not dicts, because a key can
+    # be in effect twice: with a temporary value, and with a permanent one.
     plain: list[tuple[str, Any]] = []
     entries: list[tuple[str, Any]] = []
     newer_plain_values: dict[str, Any] = {}
@@ -155,7 +163,8 @@ def values_of_old_worker(
             journal_key = to_journal_key(key)
             is_replaced = later.is_replaced(journal_key, 0, is_temporary)
             later.add(journal_key, 0, is_temporary)
-            if is_ended or is_replaced or key.startswith(ENTRY):  # A key that is still encoded names no setting.
+            # A key that still starts with `_entry.` is one that the old version cannot decode, so it names no setting.
+            if is_ended or is_replaced or key.startswith(ENTRY):
                 continue
             value = delta.values.get(key, UNSET)
             if not is_entry(key):
@@ -198,7 +207,7 @@ def _is_in_a_dict(entry: str, values: Mapping[str, Any]) -> bool:
 
 
 def _as_read(stored: Delta) -> Delta:
-    """Decode keys as 0.4.0 does, which accepts only the encoding that it would write."""
+    """Decode keys as version 0.4.0 does: a key stays encoded unless 0.4.0 would have encoded it the same way."""
     keys = {}
     for key in stored.keys:
         decoded = from_journal_key(key)

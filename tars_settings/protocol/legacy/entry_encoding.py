@@ -57,7 +57,7 @@ def to_marker(key: str) -> str:
 
 
 def is_marker(journal_key: str) -> bool:
-    """Return whether a key has the prefix of an entry but no escaped name."""
+    """Return whether a stored key is a marker, such as `_entry.quotas`: it has the prefix, but no escaped name."""
     return journal_key.startswith(ENTRY) and all(map(_ASCII_NAME.fullmatch, journal_key.split(".")[2:]))
 
 

@@ -54,12 +54,15 @@ def canary_marker(service: str) -> str:
 
 
 def promotion_note(service: str) -> str:
-    """Return the text after the marker of a rollback that ends a stage of a completed rollout."""
+    """Return the note for a rollback that removes a canary's values because the whole service now has them."""
     return f"pushed to {service}"
 
 
 def as_free_text(reason: str) -> str:
-    """Return a user's reason as it is signed. One that reads like a marker gets a leading space, so it is not one."""
+    """Return a user's reason as it is signed.
+
+    A reason such as `take back push 3` gets a leading space, or readers would take the push for a rollback.
+    """
     return f" {reason}" if _MARKER.match(reason) else reason
 
 

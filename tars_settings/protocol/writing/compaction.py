@@ -73,13 +73,16 @@ def prune(
             continue
         last_old_epoch = delta.epoch
         dropped = set(superseded)
-        if not delta.for_s:  # Version 0.4.0 needs the tombstones that accompany a temporary dict (K2).
+        # Also drop redundant unsets, such as `audio.gain` in a delta that unsets `audio`. A temporary delta keeps them,
+        # because version 0.4.0 needs them to remove the entries of a temporarily replaced dict (K2).
+        if not delta.for_s:
             dropped.update(set(delta.keys).difference(delta.essential_keys))
         if dropped.issuperset(delta.keys):
             continue
         kept.append(without_keys(entry, dropped) if dropped else entry)
 
-    if any(superseded_keys):  # Dropping a redundant tombstone loses no history.
+    # Only a superseded assignment counts as lost history. Past states can be rebuilt without a redundant unset.
+    if any(superseded_keys):
         complete_since = max(complete_since, last_old_epoch)
     return [*kept, *entries[number_old:]], complete_since
 

@@ -27,7 +27,10 @@ FREE_EPOCHS = 2**52
 MAX_EPOCH_GAP = 2**20
 """Above `FREE_EPOCHS`, the largest accepted step between epochs. It far exceeds the concurrent pushes to one scope."""
 UNSEEN_PUSHES = 2
-"""Added to a new epoch if the broker had lost a scope's journals, to beat up to two lost pushes of the last second."""
+"""What is added to a new epoch if the broker had lost a scope's journals.
+
+Other writers may have pushed twice in the last second, unseen, and the new push must win against those pushes.
+"""
 FIRST_RELEASE_EPOCHS = 2**32
 """The largest jump in epochs that operators on version 0.1.0 can follow.
 
@@ -40,7 +43,7 @@ From here to `FIRST_RELEASE_EPOCHS`, it advances by at most `SHORT_STEP_S`. With
 the year 9999 would choose an epoch that operators on 0.1.0 cannot follow.
 """
 SHORT_STEP_S = 2**25
-"""About a year."""
+"""About a year in seconds: the largest step between `LONG_STEP_EPOCHS` and `FIRST_RELEASE_EPOCHS`."""
 JITTER_S = 15
 """A lead of up to this size is not kept. It comes from clock skew or a burst of pushes, and would add up over time."""
 WRONG_CLOCK_S = 86_400
@@ -93,7 +96,7 @@ def next_epoch(
             elif journal.writer_id == writer_id and any(map(pushed.overlaps, delta.keys)):
                 reused_epochs.append(delta.epoch)
     epoch = max(highest + 1, _count_time(counted, highest, now_unix_s, trust))
-    # Cap the epoch, or `last_epoch` would ignore the new push too.
+    # `last_epoch` ignores an epoch that jumps too far ahead, so cap the new epoch well below that limit.
     epoch = min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2)
     return max([epoch, *reused_epochs])
 
@@ -110,7 +113,9 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
         is_age_known = True
         start_unix_s = trust.began_at + NEW_FLEET_S
         earliest_unix_s = trust.began_at - WRONG_CLOCK_S
-    else:  # If the fleet seems to be from the future, either this clock or its creator's is wrong.
+    else:
+        # The fleet's creation time is unknown or lies in the future, so this clock or the creator's may be wrong. Count
+        # from the pushes alone.
         is_age_known = False
         start_unix_s = now_unix_s
         earliest_unix_s = 0
@@ -118,14 +123,15 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
     age_s = now_unix_s - start_unix_s
     count = age_s if age_s <= limit else 0
     for delta in sorted(deltas, key=attrgetter("epoch", "pushed_at")):
-        # X1: before a writer is removed, another writer copies its pushes, and names it in `signers`. Such a copy keeps
-        # its timestamp but can get a new epoch, so the timestamp does not tell when that epoch was chosen.
+        # A delta with `signers` was copied from a removed writer (X1). Such a copy keeps its timestamp but can get a
+        # new epoch, so the timestamp does not tell when that epoch was chosen.
         is_timestamp_reliable = not delta.signers and earliest_unix_s <= delta.pushed_at <= latest_unix_s
         if is_timestamp_reliable:
             elapsed_s = now_unix_s - delta.pushed_at
         elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
-            # This push gives the scope a lead, but its real time is unknown. Count from its timestamp anyway, modulo
-            # about a year: the result is never negative, grows by 1 each second, and is the same for all writers.
+            # This push's epoch is far ahead of the count, but its real time is unknown. Count from its timestamp
+            # anyway, modulo about a year: the result is never negative, grows by 1 each second, and is the same for all
+            # writers.
             elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
         else:
             continue
@@ -168,5 +174,6 @@ def latest_order(store: JournalStore, scopes: Iterable[str]) -> int:
 def order_after(latest: int, unix_s: int) -> int:
     """Return the `order` that sorts a new push after the sort key *latest*."""
     if latest < order_of(unix_s, 0):
-        return 0  # The timestamp already gives the right order.
+        # The push's timestamp already sorts after *latest*, so the push needs no `order` field.
+        return 0
     return min(latest + 1, MAX_INTEGER)

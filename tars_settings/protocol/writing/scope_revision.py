@@ -17,7 +17,7 @@ from tars_settings.protocol.writing.epochs import last_epoch
 from tars_settings.protocol.writing.journal_writer import REVISION_KEY
 
 MAX_MERGED = 64
-"""The number of epochs in `Delta.merged`. A full list also stands for all lower epochs."""
+"""The maximum number of epochs in `Delta.merged`. If the list is full, all lower epochs count as merged too."""
 
 
 def current_revision(journals: Collection[Journal]) -> int:
@@ -27,7 +27,11 @@ def current_revision(journals: Collection[Journal]) -> int:
 
 
 def epoch_of(journals: Collection[Journal], revision: int) -> int:
-    """Return the highest epoch at the time of a revision. Any number that was no revision is returned unchanged."""
+    """Return the scope's highest epoch at the time when it had this *revision*.
+
+    For example, one late push raises the revision from 9 to 10, and the result for 10 is then 9. A number that never
+    was the scope's revision is returned unchanged.
+    """
     pushes = _list_pushes(journals, revision)
     if not pushes:
         return revision
@@ -40,18 +44,23 @@ def unseen_epochs(journals: Collection[Journal], revision: int) -> set[int]:
     """Return the epochs of the pushes that a reader of *revision* may not have seen."""
     pushes = _list_pushes(journals, revision)
     late = _late_epochs(pushes)
-    # The revision tells how many late pushes the reader had, but not which.
+    # The revision tells how many late pushes the reader had seen, but not which ones. Unless the number accounts for
+    # all of them, each late push counts as unseen.
     has_all = not late or revision >= pushes[0].epoch + len(late)
     newer = {delta.epoch for journal in journals for delta in journal.deltas if delta.epoch > revision}
     return newer if has_all else newer.union(late)
 
 
 def place_after(journals: Collection[Journal], delta: Delta) -> Delta:
-    """Return a new delta with a record of the pushes that its writer knows, and an epoch above their revision."""
+    """Return a copy of *delta* whose epoch exceeds the scope's revision.
+
+    Its fields `after` and `merged` record which pushes its writer has seen.
+    """
     highest = last_epoch(journals)
     pushes = _list_pushes(journals, highest)
     epoch = max(delta.epoch, highest + len(_late_epochs(pushes)) + 1)
-    # Earlier lists are repeated, because compaction can drop the deltas that contain them.
+    # Include the epochs that earlier deltas have already listed in `merged`. Compaction can drop those deltas, and the
+    # pushes that they listed would then count as late again.
     merged = sorted(set(_skipped_epochs(pushes)))[-MAX_MERGED:]
     return replace(delta, epoch=epoch, after=highest if highest < epoch - 1 else 0, merged=tuple(merged))
 
