@@ -50,7 +50,8 @@ def write_command(
         commands.append(push)
     if changes.unset:
         unset = ["unset", shlex.quote(scope), *map(shlex.quote, changes.unset)]
-        # Validation can fail, so the push goes first, unless the unset would then remove its values.
+        # Run `push` before `unset`, so that nothing has changed if validation refuses the push. The exception is an
+        # unset at or above a pushed key: it must come first, or it would remove the pushed value.
         if any(is_at_or_above(unset_key, key) for unset_key, key in product(changes.unset, changes.values)):
             commands.insert(0, unset)
         else:
@@ -75,7 +76,8 @@ def _format_options(changes: Changes, *, force: bool) -> list[str]:
     options = []
     if changes.for_s:
         options += ["--for", format_exact_duration(changes.for_s)]
-    if changes.reason.startswith("-"):  # As a separate word, it would look like an option.
+    # Attach such a reason with `=`. As a separate word, the CLI would take it for an option.
+    if changes.reason.startswith("-"):
         options.append(f"--reason={shlex.quote(changes.reason)}")
     elif changes.reason:
         options += ["--reason", shlex.quote(changes.reason)]
@@ -110,5 +112,8 @@ def _format_secret(key: str, secret: Sequence[str]) -> str:
 
 
 def _variable(key: str, secret: Sequence[str]) -> str:
-    """Return the shell variable for a secret that has no prompt, because the CLI reads `a@b` as `KEY@FILE`."""
+    """Return the name of the shell variable that supplies a secret, or an empty string if the CLI can prompt for it.
+
+    The CLI cannot prompt for a key with an `@`, because it reads the argument `a@b` as `KEY@FILE`.
+    """
     return f"SECRET_{secret.index(key) + 1}" if "@" in key else ""

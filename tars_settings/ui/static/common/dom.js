@@ -36,7 +36,8 @@ export function focusAfter(id, action) {
  */
 export function render(parent, children) {
   let next = parent.firstChild;
-  let keys, nodes; // Built lazily, because usually nothing has moved.
+  // These indexes of keys are built only once a child is out of place, which is rare.
+  let keys, nodes;
   for (const child of children) {
     if (!isSame(next, child)) {
       keys ??= new Set(children.map((child) => child.props?.key));
@@ -78,7 +79,8 @@ function update(node, child) {
   const old = node.props ?? {};
   for (const name of Object.keys({ ...old, ...child.props })) {
     const value = child.props[name];
-    // A bar without the attribute is indeterminate, although its `value` property is 0.
+    // Set the `value` of a <progress> as an attribute. Without the attribute, the bar is indeterminate but its property
+    // reads 0, so the comparison below would never set a value of 0.
     const isProperty = name === "value" ? child.tag !== "progress" : ["checked", "selected"].includes(name) || name.startsWith("on");
     if (isProperty) {
       if (node[name] !== value) setProperty(node, name, value ?? null);
@@ -90,7 +92,7 @@ function update(node, child) {
   node.props = child.props;
 }
 
-/** Set a property. A new value would move the caret to the end of a text field, just as the user is about to type. */
+/** Set a property. In a focused text field, keep the selection, because a new value moves the caret to the end. */
 function setProperty(node, name, value) {
   if (name !== "value" || node !== document.activeElement || node.selectionStart == null) {
     node[name] = value;

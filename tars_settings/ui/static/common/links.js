@@ -15,7 +15,8 @@ export function place() {
     const [name, ...rest] = location.hash.slice(1).split("/").map(decodeURIComponent);
     return [name || OVERVIEW, ...rest];
   } catch {
-    return [OVERVIEW]; // The URL is malformed.
+    // `decodeURIComponent` throws for a malformed URL. Show the overview instead.
+    return [OVERVIEW];
   }
 }
 
@@ -47,7 +48,8 @@ export function focusNamedSetting(scope) {
   const control = document.getElementById(`setting-${key}`) ?? document.getElementById(`section-${key}`)
     ?? document.querySelector(`[id^="setting-${CSS.escape(key)}."]:not(.notes)`);
   if (!control) return;
-  history.replaceState(null, "", `#${scope}`); // Lets a second click on the same link work too.
+  // Remove the key from the URL, so that a second click on the same link changes the URL and works too.
+  history.replaceState(null, "", `#${scope}`);
   control.focus();
   control.scrollIntoView({ block: control.localName === "h2" ? "start" : "center" });
 }

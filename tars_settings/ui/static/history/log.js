@@ -101,7 +101,7 @@ export function changeLog(state) {
       h("label", { key: "date" }, "Until ", h("input", {
         type: "date", value: date, oninput: ({ target }) => change("date", target.value),
       }))),
-    // Until the server responds, the state still holds the entries of the previous route.
+    // After a change of scope, the state holds the previous scope's entries until the server responds. Hide those.
     state.scope === (scope || "_all") && [
       [...days].map(([title, some]) => h("section", { key: title },
         h("h2", {}, title), h("ol", { class: "card" }, some.map((entry) => historyEntry(entry, { hasDay: true }))))),

@@ -34,7 +34,7 @@ export function followSearch() {
 }
 
 function changeSearch(words) {
-  // A search is one step in the browser's history, however many keys it takes.
+  // Only the first key press adds an entry to the browser's history, so that Back leaves the search in one step.
   if (place()[1]) history.replaceState(history.state, "", searchAddress(words));
   else history.pushState(null, "", searchAddress(words));
   search("search", words);

@@ -60,13 +60,13 @@ function serviceTable(table) {
 /** @param {ServiceTable} table */
 const columnName = ({ keys, entries }, index) => [keys[index], ...entries[index]].join(".");
 
-/** Let a key wrap between its words. */
+/** Let a key wrap after each dot or underscore. */
 const breakable = (key) => key.split(/(?<=[._])/).map((word) => [word, h("wbr", {})]);
 
 const isUnhealthy = (/** @type {{health: Marks["health"]}} */ { health }) => health === "problem" || health === "lost";
 
 /**
- * Return the attribute that tints a row by its share of unhealthy workers, rounded up to quarters.
+ * Return the attribute that tints a row by its share of unhealthy workers, rounded up to a multiple of 25%.
  * @param {TableRow} row
  */
 function tint({ marks, workers }) {
@@ -110,7 +110,7 @@ function health({ kind, name, scope, marks }, suffix = null) {
   const total = (/** @type {Marks} */ { health, workers }) => {
     const props = { class: isUnhealthy({ health }) ? "error" : "soft" };
     if (isWorker) return h("span", props, HEALTH[health]);
-    // A search lists the workers behind a count.
+    // Link each count to a search that lists the workers that it counts.
     const href = searchAddress([`${scope.split("@")[0]}@`, name, health].filter(Boolean).join(" "));
     return h("a", { ...props, href }, `${digits(workers)} ${health === "problem" ? "with problems" : health}`);
   };

@@ -24,7 +24,8 @@ export function closePanels() {
 const isInterrupted = ({ answers = [] }) => answers.some(({ kind }) => kind === "interrupted");
 
 /**
- * Return the number of workers whose callbacks will decide the outcome of a push. 0 if it already has a problem.
+ * Return the number of workers whose callbacks are still running for a push. Return 0 if the push already has a
+ * problem, since its result then does not wait for them.
  * @param {import("../state/model.js").Push} push
  */
 function countAwaited(push) {
@@ -54,7 +55,8 @@ export function resultTitle(push) {
   const awaited = countAwaited(push);
   const title = () => {
     if (isUnanswered && !isStored) return "No response";
-    if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
+    // A push that has a revision may be in effect despite the error, so do not say that nothing was changed.
+    if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed";
     if (canary) return isStored ? `Rollout started on ${canary[0]}` : "Starting the rollout…";
     if (awaited > 0) return `Waiting for a callback on ${count(awaited, "worker")}…`;
     return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
@@ -71,7 +73,8 @@ export function pushResult(push) {
   if (push.isDismissed) return null;
   const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], impact = [], warnings = [] } = push;
   const entry = push.canary ? rolloutOf(push) : model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
-  // Once a push has a revision, an error's hint is the command for what the Roll back button does.
+  // If the push has a revision, show `message`, which is the error without its hint. That hint is the CLI command for a
+  // rollback, and the page has a button for it.
   const failure = (epoch && push.message) || error;
   const isSettled = !isRunning && !error;
   const lines = [...impact.filter((line) => line.is_problem), ...impact.filter((line) => isSettled && !line.is_problem)];

@@ -6,7 +6,10 @@ import { here, model } from "../state/model.js";
 
 const STRATEGIES = { now: "Now", canary: "Canary first", temporary: "For a while" };
 const TTLS_S = [600, 3600, 86_400];
-/** By default, work that hangs counts as failed only after a minute, so the shortest bake must be longer. */
+/**
+ * The bake times on offer. The shortest must exceed a minute, because by default, work that hangs counts as failed only
+ * after that time.
+ */
 const BAKE_TIMES_S = [120, 300, 600, 1800, 3600];
 
 /**
@@ -19,7 +22,7 @@ function whyNoCanary({ scope, targets }) {
 }
 
 /**
- * Return the word for what the stages of a rollout go to.
+ * Return what each stage of a rollout goes to: a `group`, or a `host` if the service has no groups.
  * @param {Targets} targets
  */
 const canaryNoun = ({ groups }) => (groups.length ? "group" : "host");
@@ -120,7 +123,8 @@ function hostField(service) {
   };
   const onkeydown = (event) => {
     if (event.key !== "Enter") return;
-    event.preventDefault(); // Enter would start the rollout.
+    // Otherwise Enter would submit the form, and so start the rollout.
+    event.preventDefault();
     add(event);
   };
   const label = "Name of another host";

@@ -7,7 +7,7 @@ import { storage } from "./storage.js";
 const STORED = "tars-settings drafts";
 /** Matches the password in `mqtt://ann:secret@host` or `host=db password=secret`. Mirrors `mask.py`. */
 const PASSWORD = /\/\/[^/:\s]*:.*@|(password|passwd|pwd|secret|token|(access|account|api|private)_?key)=[^\s&;]/i;
-/** `user:password` in a DSN without a scheme. */
+/** Matches `user:password` in a connection string without a scheme. */
 const BARE_LOGIN = /(^:|(^|["'=,(])(sips?:)?(?!git@|(mailto|sips?|xmpp):|\w:\\)\w[\w.+%@-]*:)./;
 const HEADER_LINE = /authorization: *(basic|bearer|digest|token) +\S|cookie: *[\w.-]+=\S/i;
 

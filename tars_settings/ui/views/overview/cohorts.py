@@ -32,7 +32,7 @@ class Cohort:
 
     workers: list[Worker]
     view: WorkerView
-    """Shared by cohorts that differ only in the problems that they report, and so hold the same values."""
+    """The values that these workers hold. Cohorts that differ only in their reported problems share one view."""
     advice: list[Advice]
     """The notes on the first worker, with their remedies."""
 
@@ -48,17 +48,19 @@ class Cohort:
             return "healthy" if self.first.is_online else "stopped"
         if self.first.is_online or is_frozen(self.first.status) or has_reported_exit(self.first):
             return "problem"
-        return "problem" if is_placeholder(self.first) else "lost"  # A deployment's pods may also have crashed.
+        # A placeholder stands for a deployment with no pod online. Those pods may have crashed, so "lost", which means
+        # a lost connection, could be wrong.
+        return "problem" if is_placeholder(self.first) else "lost"
 
     @cached_property
     def problems(self) -> dict[str, Advice]:
-        """The problems by message. What a worker reported before it lost its connection is out of date."""
+        """The problems by message. If the connection was lost, that is the only one: earlier reports are outdated."""
         found = {str(advice.note): advice for advice in self.advice if advice.note.is_problem}
         return {CONNECTION_LOST: next(iter(found.values()))} if self.health == "lost" else found
 
     @cached_property
     def messages(self) -> dict[str, str]:
-        """The keys of `problems`, by the identity under which they are grouped with those of other cohorts."""
+        """The message of each problem, by an identity that is the same for this problem in other cohorts."""
         if self.health == "lost":
             return {CONNECTION_LOST: CONNECTION_LOST}
         identities = identify_problems(advice.note for advice in self.advice)

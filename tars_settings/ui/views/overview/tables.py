@@ -14,15 +14,18 @@ from tars_settings.ui.views.overview.cohorts import Cohort, Health, count_worker
 from tars_settings.ui.views.overview.values import Held, SettingColumn, Source, find_differing
 
 MAX_WORKER_ROWS = 8
-"""A service with more workers gets a row per group."""
+"""Up to this many workers, a service's table has a row per worker. With more, it has a row per group."""
 MAX_ROWS = 100
 MAX_COLUMNS = 6
 MAX_MARKS = 300
-"""Beyond this number of marks in a table, one mark stands for several workers."""
+"""The number of health marks in a table beyond which one mark stands for several workers instead of one."""
 MAX_VARIANTS = 3
 """The maximum number of values in a cell. The rest are counted."""
 CONTEXT_LENGTH = 8
-"""How much of a common prefix is kept, at most, before the first difference. A shorter prefix is not elided."""
+"""How many characters to keep, at most, before the first difference between a column's values.
+
+The text before them is elided, unless it is shorter than this too.
+"""
 HEALTH_ORDER: tuple[Health, ...] = get_args(Health)
 
 
@@ -35,7 +38,10 @@ class CellShare(Struct, frozen=True):
 
 
 class Cell(Struct, frozen=True):
-    """What the workers of a row hold for one setting, most common first. Offline workers count only if all are."""
+    """What the workers of a row hold for one setting, most common first.
+
+    Offline workers are left out, unless the row has no online worker.
+    """
 
     shares: list[CellShare]
     others: int
@@ -48,7 +54,7 @@ class Marks(Struct, frozen=True):
     health: Health
     workers: int
     names: list[str]
-    """The worker that each mark stands for. The names are empty if the table is condensed."""
+    """The worker that each mark stands for. If a mark stands for several workers, its name is an empty string."""
 
 
 class TableRow(Struct, frozen=True):
@@ -78,7 +84,7 @@ class ServiceTable(Struct, frozen=True):
     entries: list[tuple[str, ...]]
     """For each column, the names that lead from the setting to the entry. Empty for a whole setting."""
     prefixes: list[str]
-    """For each column, a start that all its values share and that can be elided, so that the difference is in view."""
+    """For each column, a prefix that all its values share. The page elides it, so that the difference is in view."""
     other_keys: list[str]
     """Further settings and entries that differ."""
     rows: list[TableRow]
@@ -111,7 +117,8 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     shown, others = _choose_columns(find_differing(snapshot, service, cohorts), unhealthy)
     columns = [column.held for column in shown]
 
-    appearances = sum(map(_count_members, members_by_row.values()))  # A worker counts in each of its groups.
+    # This sum can exceed `total`, because a worker has a mark in the row of each of its groups.
+    appearances = sum(map(_count_members, members_by_row.values()))
     per_mark = max(1, math.ceil(appearances / MAX_MARKS))
     rows = [_build_row(label, members, columns, per_mark) for label, members in members_by_row.items()]
     rows.sort(key=_rank_row)
@@ -134,7 +141,8 @@ def _choose_columns(
 ) -> tuple[list[SettingColumn], list[SettingColumn]]:
     """Return the columns to show, and the others.
 
-    Those that set unhealthy workers apart come first. A dict gets a second column only if every setting has one.
+    The columns in which the most unhealthy workers lack the shared value come first. A dict gets a second column only
+    if there is still room after every other setting has got one.
     """
     firsts: dict[str, SettingColumn] = {}
     further: list[SettingColumn] = []
@@ -191,7 +199,7 @@ def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
 def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
     rows = defaultdict[_Label, _Members](list)
     for cohort in cohorts:
-        # Not `group_scopes`, which omits a group that has the worker's own name.
+        # Read the groups from the status. `group_scopes` omits a group that has the same name as the worker.
         names = dict.fromkeys(filter(is_name, cohort.first.status.groups))
         labels = [_Label("group", name=name, scope=f"{service}@{name}") for name in names]
         if not labels:
