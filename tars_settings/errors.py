@@ -51,13 +51,13 @@ class ObjectionError(PushError):
         super().__init__(shell_message or message, hint)
         self.message = message
         self.is_mistake = is_mistake
-        """Whether a typo is the likely cause. If not, the workers may just predate the setting."""
+        """Whether a typo is the likely cause. If not, the workers may run a release that lacks the setting."""
         self.unknown = unknown
         """The scope or key that no worker knows, if that is the objection."""
 
 
 class ConflictError(PushError):
-    """Another push was published after the revision given as `expect_epoch` or `seen_epoch`."""
+    """You passed a revision as `expect_epoch` or `seen_epoch`, and another push was published after that revision."""
 
 
 class NotOpenError(BrokerError, AttributeError):
@@ -78,4 +78,6 @@ class NotReady:
         raise AttributeError(self._advice)
 
     def __getitem__(self, name: str) -> Any:
-        raise RuntimeError(self._advice)  # Django's and Jinja's templates try this too, and hide an AttributeError.
+        # Django and Jinja templates try `obj[name]` as well as `obj.name`, and silently swallow an AttributeError. A
+        # RuntimeError gets the advice through to the user.
+        raise RuntimeError(self._advice)

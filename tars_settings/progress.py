@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 Description = str | Callable[[], str]
-"""A function describes a step whose progress can be counted. Another thread calls it."""
+"""The text that describes a step, or a function that returns the current text. Another thread calls the function."""
 Display = Callable[[Description], AbstractContextManager[object]]
 """Shows the description of a step for the duration of a block."""
 

@@ -10,7 +10,7 @@ _JOINERS = "\u00ad\u200c\u200d"
 
 
 def printable(text: str) -> str:
-    """Return a single line that is safe for a terminal. All printed and logged output passes through here.
+    """Return a single line that is safe for a terminal. Use it for all text that is printed or logged.
 
     Control characters, line breaks and bidirectional marks are replaced with escape sequences.
     """

@@ -22,7 +22,7 @@ _DEPENDENCIES = {
     *("anyio", "starlette"),
     *sys.stdlib_module_names,
 }
-"""A frame of these packages belongs to whoever has called it: the library or the application."""
+"""Packages whose frames count as their caller's: they are cleared if the library called them, and otherwise kept."""
 _SPECIAL_METHODS = ("__init__", "__enter__", "__exit__", "__aenter__", "__aexit__")
 
 
@@ -32,7 +32,8 @@ def without_locals(function: F) -> F:
     def call(*args: Any, **kwargs: Any) -> Any:
         try:
             return function(*args, **kwargs)
-        except BaseException as error:  # Error trackers also record Ctrl-C, and gevent's timeouts.
+        except BaseException as error:
+            # Catch BaseException, because error trackers also record Ctrl-C and gevent's timeouts.
             clear_locals(error)
             raise
 
@@ -59,7 +60,7 @@ def methods_without_locals(class_: C) -> C:
 def clear_locals(error: BaseException) -> None:
     """Delete the library's local variables from the tracebacks of an error that it has caught, and of all its causes.
 
-    Python cannot clear a frame that is still running, so the one that has caught the error leaves the traceback.
+    Python cannot clear a frame that is still running, so the frame that caught the error is removed from the traceback.
     """
     for frame in _library_frames(error):
         with suppress(RuntimeError):
@@ -88,7 +89,9 @@ def _library_frames(error: BaseException) -> set[FrameType]:
         is_library = False
         for frame, _ in walk_tb(cause.__traceback__):
             package = _package_of(frame)
-            if package == "tars_settings" or frame in frames:  # A cause starts in the frame that has caught it.
+            # The traceback of a chained error starts in the frame that caught it, which may be a dependency's frame. If
+            # an outer error has shown that the library called that frame, it is the library's here too.
+            if package == "tars_settings" or frame in frames:
                 is_library = True
             elif package not in _DEPENDENCIES:
                 is_library = False
@@ -101,7 +104,8 @@ def _with_causes(error: BaseException) -> list[BaseException]:
     """Return an error, followed by all that are chained to it or grouped in it."""
     found: dict[int, BaseException] = {}
     queue: list[BaseException | None] = [error]
-    for cause in queue:  # The list grows during the loop.
+    # The loop also visits the errors that it appends to `queue`.
+    for cause in queue:
         if cause is None or id(cause) in found:
             continue
         found[id(cause)] = cause
