@@ -43,6 +43,8 @@ def capture_arguments(model: type[BaseModel], call: Call | None = None) -> dict[
         run_init(model.__new__(model), call or Call((), {}), stop)
     except _SuperInitReached as reached:
         return dict(reached.args[0])
-    except Exception:  # It is the application's code, which earlier versions did not run here.
+    except Exception:
+        # The application's `__init__` can raise anything, for example if it needs arguments. The application did not
+        # ask for this call, so the error must not reach it.
         pass
     return None

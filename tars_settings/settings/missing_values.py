@@ -16,7 +16,8 @@ _SINGLE_VALUE_ERRORS = frozenset(get_args(ErrorType)) - {"value_error", "asserti
 def may_need_pushed_value(error: Exception, local: LocalValues) -> bool:
     """Return whether a pushed value might resolve any part of an error from validating the settings."""
     if not isinstance(error, ValidationError):
-        return True  # A validator has raised it, for an unknown reason.
+        # A validator has raised its own exception, which names no setting, so a missing push may be the cause.
+        return True
     return not all(_is_local_mistake(entry, local) for entry in error.errors())
 
 
@@ -31,7 +32,8 @@ def _overrides_fleet(location: Sequence[int | str], local: LocalValues) -> bool:
         if name not in value:
             return False
         value = value[name]
-        if not isinstance(value, Mapping):  # Only mappings are merged with pushed values.
+        # A local value that is not a mapping replaces the pushed value entirely, so no push could fix it.
+        if not isinstance(value, Mapping):
             return True
     return False
 

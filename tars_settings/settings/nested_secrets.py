@@ -57,7 +57,8 @@ def _models_in(values: Iterable[Any]) -> list[BaseModel]:
     """Return the models among some values and, at any depth, among their attributes. Each object appears once."""
     models: dict[int, BaseModel] = {}
     queue = list(values)
-    for value in queue:  # The list grows during the loop.
+    # The loop appends each model's attributes to `queue`, and so visits the nested models too.
+    for value in queue:
         if isinstance(value, BaseModel) and id(value) not in models:
             models[id(value)] = value
             queue += vars(value).values()
@@ -65,7 +66,8 @@ def _models_in(values: Iterable[Any]) -> list[BaseModel]:
 
 
 def _read_directories(model: type[BaseSettings]) -> dict[str, Any]:
-    with suppress(ValueError, OSError):  # The class reports an unreadable file itself, if it is ever instantiated.
+    # Ignore an unreadable file here. The nested class raises the error itself if it is ever instantiated.
+    with suppress(ValueError, OSError):
         if directories := [path for path in to_paths(model.model_config.get("secrets_dir")) if path.is_dir()]:
             return SecretsSettingsSource(model, directories)()
     return {}

@@ -15,14 +15,17 @@ _SECRET_CLASS_NAMES = (
     "AzureKeyVaultSettingsSource",
     "GoogleSecretManagerSettingsSource",
 )
-# Older versions of pydantic-settings lack some of them.
+# Look the classes up by name, because older versions of pydantic-settings lack some of them.
 _SECRET_CLASSES = tuple(
     getattr(pydantic_settings, name) for name in _SECRET_CLASS_NAMES if hasattr(pydantic_settings, name)
 )
 
 
 def make_names_unique(sources: Iterable[Any]) -> None:
-    """Number each further source of one class, as in `EnvSettingsSource 2`. Its record would replace the first."""
+    """Rename the second and later sources of one class, as in `EnvSettingsSource 2`.
+
+    pydantic-settings records values by source name, so the second source's values would replace those of the first.
+    """
     counts = Counter[str]()
     for source in sources:
         name = _name_of(source)
