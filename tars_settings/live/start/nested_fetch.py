@@ -49,9 +49,10 @@ def share_fetch(model: type[S], arguments: Mapping[str, Any], load: Callable[[],
 
     with only_to_stderr():
         settings = load()
+    # If several threads are fetching the class, any of them may have logged the record, so each gets the object.
     for fetch in outer:
         if are_same(fetch.arguments, arguments):
-            return _first_result(fetch, settings)
+            settings = _first_result(fetch, settings)
     return settings
 
 
