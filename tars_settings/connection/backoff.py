@@ -8,7 +8,7 @@ from tars_settings.connection.address import BrokerAddress
 
 FIRST_DELAY_S = 1.0
 MAX_RECONNECT_DELAY_S = 4.0
-"""The cap while the broker is unreachable. All workers reconnect within 10 s even if one attempt fails."""
+"""The longest delay while the broker is down. Workers reconnect within 10 s of its return, even with one retry."""
 MAX_METERED_DELAY_S = 30.0
 """Replaces `MAX_RECONNECT_DELAY_S` on a metered link, where even a refused connection costs data."""
 MAX_UNSTABLE_DELAY_S = 60.0
@@ -16,7 +16,7 @@ MAX_UNSTABLE_DELAY_S = 60.0
 COMMAND_DELAY_S = 1.0
 """The cap while a command is waiting for the connection."""
 STABLE_SESSION_S = 5.0
-"""The session length that resets the backoff. Some proxies close connections after 10 idle seconds."""
+"""A session that lasts longer resets the backoff. Keep this below 10 s, after which some proxies close idle ones."""
 
 _random = SystemRandom()
 
@@ -43,7 +43,8 @@ class Backoff:
     def next_delay_s(self, session_s: float | None, failure: Failure, *, can_switch: bool = False) -> float:
         """Return how long to wait after a failure. *session_s* is how long the session lasted, if there was one.
 
-        With *can_switch*, another server is tried immediately, but not twice in a row: all may be dropping sessions.
+        *can_switch* means that the broker has another server, so there is no delay. That does not apply twice in a row:
+        if all servers drop their sessions, the client would otherwise reconnect in a tight loop.
         """
         if session_s is not None and session_s > STABLE_SESSION_S:
             self._delay_s, self._has_switched = FIRST_DELAY_S, False

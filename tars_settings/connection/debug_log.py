@@ -26,7 +26,7 @@ def log_step(step: BrokerAddress | Event | Effect) -> None:
 
 
 def _describe(step: BrokerAddress | Event | Effect) -> str:
-    """Return the record of a step, or an empty string if it does not concern the broker."""
+    """Return the log message for a step, or an empty string if the step does not concern the broker."""
     text = ""
     match step:
         case BrokerAddress():

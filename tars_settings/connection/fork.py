@@ -17,7 +17,10 @@ from weakref import WeakSet
 
 TIMEOUT_S = 1.0
 MAX_WORK_S = 30.0
-"""The longest expected step without network waits. A validator may import a module from a slow SD card."""
+"""How much longer a fork waits for a thread that is working, rather than connecting.
+
+Such work can be slow: a validator may import a module from an SD card.
+"""
 
 
 clients: WeakSet[Any] = WeakSet()
@@ -31,7 +34,7 @@ def recover_from_fork() -> None:
     """Restart the clients if this process was forked without Python's hooks. Otherwise do nothing."""
     if os.getpid() == _process_id:
         return
-    # The lock may be held by a parent thread that does not exist in this process.
+    # Use a timeout: a thread of the parent may have held the lock during the fork, and would never release it here.
     is_locked = process_lock.acquire(timeout=TIMEOUT_S)
     if os.getpid() != _process_id:
         _restart_clients()
@@ -61,7 +64,8 @@ def join_before_fork(thread: threading.Thread, end_s: float, is_connecting: Call
         return
     while thread.is_alive() and time.monotonic() < end_s + (0 if is_connecting() else MAX_WORK_S):
         thread.join(0.01)
-    # OpenSSL's thread cleanup runs after the Python thread has exited, and holds a lock.
+    # Also wait for the OS thread to end. OpenSSL's cleanup runs after the Python thread has exited, and holds a lock
+    # that a fork would leave locked in the child.
     while os.path.exists(f"/proc/self/task/{thread.native_id}") and time.monotonic() < end_s:
         time.sleep(0.0001)
 
@@ -103,5 +107,6 @@ def _close_all() -> None:
 
 
 atexit.register(_close_all)
-if hasattr(os, "register_at_fork"):  # Windows cannot fork.
+# Windows cannot fork, so it has no `register_at_fork`.
+if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=_after_fork_in_child)

@@ -1,7 +1,8 @@
 """The freshness probe: proof that a server returns a message that was retained just now (PROTOCOL rule R7).
 
-A cluster node can forward live messages while its retained messages stay frozen. A catch-up on such a node completes,
-so only a write to a new topic reveals the fault. The live copy of that write tells a stale server from a denied write.
+A cluster node can forward live messages while its retained messages stay frozen. Reading from such a node succeeds, so
+only a write to a new topic reveals the fault. If that write is forwarded live but not retained, the server is stale. If
+it is not even forwarded, the write was denied.
 """
 
 import time
@@ -22,7 +23,10 @@ PAYLOAD = b"probe"
 TIMEOUT_S = 4.0
 """How long the server may take to accept the session, or to acknowledge a subscription."""
 PAUSES_S = (0.02, 0.08, 0.4, 0.5, 0.5)
-"""The wait after each read. A cluster acknowledges a message before all of its nodes have stored it."""
+"""The wait after each attempt to read the probe back.
+
+One attempt is not enough, because a cluster acknowledges a message before all of its nodes have stored it.
+"""
 
 _log = GuardedLogger("tars_settings.probe")
 
@@ -117,7 +121,8 @@ def probe(server: BrokerAddress, runtime: Runtime, topics: Topics, scope: str) -
 
     Raises BrokerError if the server is unreachable or stops responding.
     """
-    # Some brokers deny a topic by refusing the will or by closing the session. A single drop may be a coincidence.
+    # Some brokers deny a topic by refusing the will or by closing the session. A session can also drop by chance, so
+    # try twice before concluding that the topic is denied.
     for _ in range(2):
         try:
             with watch(server, runtime, new_topic(topics, scope), is_publisher=True) as session, session.published():
@@ -146,8 +151,8 @@ def describe_unchecked(server: BrokerAddress, topics: Topics) -> str:
 class FreshnessGuard:
     """Keeps one client away from stale servers.
 
-    It probes only one of several servers, and only on MQTT 3.1.1. A probe doubles the round trips of a command, and
-    the one broker that is known to go stale, NATS, does not support MQTT 5.
+    It probes only if the broker has several servers, and the session uses MQTT 3.1.1. A probe doubles the round trips
+    of a command, and the one broker that is known to go stale, NATS, does not support MQTT 5.
     """
 
     def __init__(self, runtime: Runtime, topics: Topics, scopes: Callable[[], Iterable[str]]) -> None:
@@ -177,7 +182,9 @@ class FreshnessGuard:
                 if verdict is ProbeResult.STALE:
                     raise BrokerError(describe_stale(server))
                 return
-            if scope == self._allowed:  # All servers share the ACLs, so this is not a denial.
+            # An earlier probe in this scope was delivered, and all servers share the ACLs. So the topic is not denied,
+            # and this server must be faulty.
+            if scope == self._allowed:
                 raise BrokerError(f"{server} does not deliver new messages: check its log")
         self.unchecked = server
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 RETRY_S = 5.0
 MAX_WAIT_S = 0.5 if os.name == "nt" else threading.TIMEOUT_MAX
-"""On Windows before Python 3.14, Ctrl-C cannot interrupt a waiting thread."""
+"""The longest single wait. It is short on Windows, where Ctrl-C cannot interrupt a wait before Python 3.14."""
 
 T = TypeVar("T")
 
@@ -41,7 +41,8 @@ class Notifier:
             self._changed.notify_all()
             futures, self._futures = self._futures, set()
         for future in futures:
-            with suppress(RuntimeError):  # The event loop was closed.
+            # Raised if the waiter's event loop has been closed, in which case there is no task left to wake.
+            with suppress(RuntimeError):
                 future.get_loop().call_soon_threadsafe(_finish, future)
 
     def wait(self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
@@ -56,7 +57,8 @@ class Notifier:
 
     async def wait_async(self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
         """Like `wait`, without blocking the event loop."""
-        import asyncio  # Slow to import, and the CLI does not need it.
+        # Imported here, because asyncio is slow to import, and the CLI does not need it.
+        import asyncio
 
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):

@@ -37,7 +37,8 @@ def write_retained(connection: Connection, topic: str, payload: bytes) -> None:
     """Publish a retained message and read it back. Raises BrokerError if the broker does not return it."""
     connection.publish(topic, payload)
     end_s = time.monotonic() + TIMEOUT_S
-    while read_retained(connection, topic, RETRY_S) != payload:  # NATS acknowledges a message before storing it.
+    # Read repeatedly, because NATS acknowledges a message before it has stored it.
+    while read_retained(connection, topic, RETRY_S) != payload:
         if time.monotonic() > end_s:
             raise BrokerError(
                 f"the broker does not return messages on {topic}. Allow this user to read and write them, and enable "
@@ -56,6 +57,8 @@ def is_hidden_from_wildcard(connection: Connection, topic: str, wildcard: str) -
         while time.monotonic() < end_s:
             if read_retained(connection, topic, RETRY_S, wildcard=wildcard):
                 return False
-        return read_retained(connection, topic) is not None  # Silence alone could be an ACL or a stalled link.
+        # The wildcard returned nothing, but so would a denied read or a stalled link. Blame the wildcard only if the
+        # exact topic does return the message.
+        return read_retained(connection, topic) is not None
     finally:
         connection.publish(topic, b"")

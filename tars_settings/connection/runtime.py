@@ -42,7 +42,10 @@ class Runtime:
     first_report_delay_s: float = 0.0
     """Replaces `report_delay_s` for the first process of a service on a host, which is usually the only one."""
     callback_wait_s: float = 1.0
-    """How long an acknowledgement waits for the callbacks that its push has triggered. With 0, none fails a push."""
+    """How long a worker delays the acknowledgement of a push for the callbacks that the push has triggered.
+
+    With 0, a failing callback never fails a push.
+    """
     save_delay_s: float = 0.1
     """The mean delay before new messages are written to disk."""
     read_back_delay_s: float = 2.0
@@ -54,9 +57,12 @@ class Runtime:
     preflight_timeout_s: float = 5.0
     """Extends `query_timeout_s` for pre-flight validation, to allow for a slow link plus a slow validator."""
     cached_connect_wait_s: float = 1.0
-    """How long `fetch` waits for a connection if it has cached values. A network that drops packets gives no error."""
+    """How long `fetch` waits for a connection if it has cached values.
+
+    A network that drops packets gives no error, so `fetch` would otherwise wait for its whole timeout.
+    """
     retry_s: float | None = None
-    """How long an operator retries after a transient connection failure, if not for the timeout of the read."""
+    """How long an operator retries after a transient connection failure. None means the timeout of the read."""
     transport: Callable[[BrokerAddress, str, Publish | None], Transport] = Connection
     """Creates a session from the broker's address, a client id and a will."""
     sync_to_disk: bool = True

@@ -32,15 +32,18 @@ class Saver:
     def save(self, save_handler: Callable[[], None], clock: Clock) -> None:
         """Persist the handler's state and the unsaved topics. A failure sets `problem` and schedules a retry."""
         problem = ""
-        # Save the handler first: an operator's archive compares against the stored messages to find missing pushes.
+        # Save the handler's state before the topics. An operator's handler finds the pushes that its archive lacks by
+        # comparing with the stored messages, so those must still be the old ones.
         for save in (save_handler, partial(self._save_topics, self._unsaved)):
             try:
                 save()
-            except Exception as error:  # Anything can fail without free descriptors, but the connection still works.
+            except Exception as error:
+                # Catch everything: without free file descriptors, any kind of error is possible. The connection still
+                # works, so a failed save must not end it.
                 reason = error if isinstance(error, StorageError) else f"settings cannot be saved: {error!r}"
                 problem = f"{reason}. Until this is fixed, starting without the broker uses stale settings"
         if problem:
-            # Keep the first message: later failures have the same cause.
+            # If saving was already failing, keep the first error's text, because later failures have the same cause.
             self.problem = self.problem or problem
             self.next_s = clock.monotonic() + SAVE_RETRY_S
         else:

@@ -41,13 +41,15 @@ def compare_servers(
     """Return the gaps of each server that has any, in the scopes that the key can read. Raises BrokerError."""
     held = _read_servers(servers, runtime, fleet_key, topics)
     latest = JournalStore(fleet_key, topics, _readable_scopes(held, fleet_key, topics))
-    for messages in held:  # The trust documents come first, because they list the keys that verify the journals.
+    # Add all trust documents before any journal, because they list the keys that verify the journals.
+    for messages in held:
         latest.add(topics.trust, messages.get(topics.trust, b""))
     for messages in held:
         latest.load(messages)
     if not any(_compare(messages, latest) for messages in held):
         return {}
-    # Only what was known before the delay counts, because further pushes may be on their way.
+    # A difference may only be a push that is still being replicated, so wait and read again. Compare with `latest` from
+    # before the wait, because newer pushes may in turn still be on their way.
     time.sleep(REPLICATION_DELAY_S)
     held = _read_servers(servers, runtime, fleet_key, topics)
     gaps = {server: _compare(messages, latest) for server, messages in zip(servers, held, strict=True)}
@@ -64,7 +66,8 @@ def _read_servers(
             connection = runtime.transport(server, f"doctor-{token_hex(4)}", None)
             connections.append(stack.enter_context(closing(connection)))
             connection.open(CONNECT_TIMEOUT_S)
-        # A wildcard finds the scopes. Some brokers truncate its messages, so the journals are then read by topic (N1).
+        # First subscribe to a wildcard, only to find out which scopes exist. Some brokers omit messages for a wildcard,
+        # so the second loop reads each journal by its exact topic (N1).
         held = []
         reads = {connection: WildcardReads(topics) for connection in connections}
         for connection in connections:
@@ -72,7 +75,9 @@ def _read_servers(
             held.append(_read(connection, JournalStore(fleet_key, topics, ()), reads[connection]))
         readable = _readable_scopes(held, fleet_key, topics)
         for connection, messages in zip(connections, held, strict=True):
-            if topics.trust in messages:  # Otherwise the read would have no end marker, and would time out again.
+            # Skip a server without a trust document. That message marks the end of a read, so this read would time out
+            # like the first one.
+            if topics.trust in messages:
                 store = JournalStore(fleet_key, topics, readable)
                 store.add(topics.trust, messages[topics.trust])
                 messages.update(_read(connection, store, reads[connection]))
@@ -120,12 +125,13 @@ def _advance(catch_up: CatchUp, step: Step) -> None:
 
 
 def _compare(messages: Messages, latest: JournalStore) -> Gaps:
-    """Return where a server has neither the lines of the merged store nor newer ones."""
+    """Return the topics on which a server's *messages* are behind *latest*, the merged state of all servers."""
     store, topics = latest.copy(), latest.topics
     store.load(messages)
 
     def is_behind(topic: str) -> bool:
-        line_ids = store.add(topic, messages.get(topic, b""))  # Adding a message again changes nothing.
+        # `load` has already added this message. Adding it again changes nothing, but returns the IDs of its lines.
+        line_ids = store.add(topic, messages.get(topic, b""))
         return lacks_lines(store, topic, {topic: line_ids})
 
     behind = filter(is_behind, store.journal_topics())

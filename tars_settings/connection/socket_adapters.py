@@ -13,7 +13,10 @@ from tars_settings.errors import BrokerError
 
 AWS_PORT = 443
 AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
-"""On port 443, AWS uses ALPN to recognize MQTT clients. Traefik rejects its protocol names, hence this check."""
+"""On port 443, AWS needs an ALPN protocol name to recognize MQTT clients.
+
+Traefik rejects those names, so they are sent only to hosts in these domains.
+"""
 
 
 def is_tls_refusal(error: Exception) -> bool:
@@ -23,7 +26,10 @@ def is_tls_refusal(error: Exception) -> bool:
 
 @cache
 def _with_refusal(socket_class: type[ssl.SSLSocket]) -> type[ssl.SSLSocket]:
-    """Return a subclass that keeps the server's refusal, which paho discards. In TLS 1.3, it follows the handshake."""
+    """Return a subclass that records the server's TLS refusal, which paho discards.
+
+    In TLS 1.3, a refusal arrives only after the handshake, so it is raised by `recv`.
+    """
 
     class Socket(socket_class):  # type: ignore[misc, valid-type]
         refusal: ssl.SSLError | None = None
@@ -42,7 +48,8 @@ def _with_refusal(socket_class: type[ssl.SSLSocket]) -> type[ssl.SSLSocket]:
 class Handshake:
     """Stands in for the TLS context of one paho client.
 
-    paho would verify the IP address that it connects to, and allow the handshake only as long as the TCP connection.
+    With a plain context, paho would check the certificate against the IP address instead of the host name, and would
+    give the handshake only the timeout of the TCP connect.
     """
 
     check_hostname = True
@@ -59,7 +66,8 @@ class Handshake:
     def wrap_socket(self, sock: socket.socket, **_options: Any) -> ssl.SSLSocket:
         """Return a TLS socket that has sent and verified the host name. Blocks for the handshake."""
         sock.settimeout(self._timeout_s)
-        # A context can create only its own kind of socket, and gevent may replace both classes at any time.
+        # Subclass the socket class of this very context, and not `ssl.SSLSocket`. gevent may replace the context and
+        # socket classes at any time, and a context can create only its own kind of socket.
         socket_class: type = type(self._context).sslsocket_class
         self._context.sslsocket_class = _with_refusal(socket_class)
         self._socket = self._context.wrap_socket(sock, server_hostname=self._host)
@@ -79,10 +87,12 @@ def tls_context(address: BrokerAddress) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=address.ca)
         if address.ca:
-            # Python 3.13 and later would reject a CA created by following mosquitto's documentation.
+            # Python 3.13 and later verify strictly by default, which rejects a CA that was created by following
+            # mosquitto's documentation.
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if address.cert:
-            context.load_cert_chain(address.cert, address.key, password="")  # Never prompt for a passphrase.
+            # With an empty password, an encrypted key fails to load instead of prompting for its passphrase.
+            context.load_cert_chain(address.cert, address.key, password="")
         if address.port == AWS_PORT and address.host.endswith(AWS_DOMAINS) and not address.is_websocket:
             context.set_alpn_protocols(["x-amzn-mqtt-ca" if address.cert else "mqtt"])
     except OSError as error:
