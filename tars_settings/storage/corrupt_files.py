@@ -15,6 +15,7 @@ def quarantine(path: Path) -> None:
     SQLite deletes a leftover rollback journal itself when it creates the new database.
     """
     damaged = path.with_name(f"{path.name}.damaged")
-    with suppress(FileNotFoundError):  # Another process has renamed it.
+    # If the file is gone, another process has quarantined it first.
+    with suppress(FileNotFoundError):
         replace_file(path, damaged)
         _log.warning("%s was corrupt. It was renamed to %s and replaced with a new file", path, damaged.name)

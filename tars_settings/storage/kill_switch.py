@@ -42,6 +42,7 @@ class Pin:
             self._path.unlink()
 
     def _open(self) -> "LastKnownGood":
-        from tars_settings.storage.last_known_good import LastKnownGood  # Slow to import.
+        # Imported here, because that module loads diskcache, which is slow to import.
+        from tars_settings.storage.last_known_good import LastKnownGood
 
         return LastKnownGood(self._directory, self._keys, os.urandom(8).hex())

@@ -43,7 +43,8 @@ def exclusive(path: Path, timeout_s: float) -> Iterator[None]:
         yield
     finally:
         if lock is not None:
-            # Closing is not enough: a child forked in the meantime shares the descriptor.
+            # Unlock explicitly. A child that was forked inside the block shares the descriptor, so after a mere `close`
+            # the child would still hold the lock.
             _unlock(lock)
             os.close(lock)
 
@@ -53,10 +54,12 @@ def try_to_lock(path: Path) -> int | None:
 
     The file is never deleted: another process may already have it open, and the two would lock different files.
     """
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # Network file systems lock only writable files.
+    # Open for writing, because network file systems can lock only writable files.
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         _lock(descriptor)
-    except (BlockingIOError, PermissionError):  # Windows and SMB shares raise PermissionError.
+    except (BlockingIOError, PermissionError):
+        # Another process holds the lock. Windows and SMB shares report that as PermissionError.
         os.close(descriptor)
         return None
     except OSError:

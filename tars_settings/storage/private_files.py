@@ -31,7 +31,8 @@ def private_directory(path: Path) -> Path:
         raise StorageError(f"{problem}. Set TARS_SETTINGS_STATE_DIR to another one") from error
     if HAS_MODES and status.st_uid != os.geteuid():
         raise StorageError(f"{path} belongs to another user: use a new directory, for example {path / 'tars-settings'}")
-    # On a volume with `fsGroup`, Kubernetes makes all directories group-writable and sets the setgid bit.
+    # Accept a group-writable directory if it has the setgid bit, because Kubernetes sets both on all directories of a
+    # volume with `fsGroup`.
     shared = 0o002 if status.st_mode & stat.S_ISGID else 0o022
     if HAS_MODES and status.st_mode & shared and _can_change_mode(path):
         raise StorageError(f"other users can change files in {path}: run 'chmod go-w {path}' or use another directory")
@@ -101,7 +102,8 @@ def _write_atomically(path: Path, content: bytes, *, sync: bool) -> None:
                 file.flush()
                 os.fsync(file.fileno())
         if not sync:
-            path.unlink(missing_ok=True)  # ext4 flushes a file that is renamed over another one.
+            # Delete the old file first. ext4 flushes a file that is renamed over another one, which would be slow.
+            path.unlink(missing_ok=True)
         replace_file(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)

@@ -7,7 +7,8 @@ The file's content tells the next process what became of the previous holder:
     stopped     It exited without a crash, and without closing its settings.
     crashed N   An exception ended it soon after its start, as it did N processes in a row.
 
-Older versions only check whether the file is empty. For them too, its modification time is the holder's start.
+Unless the file is empty, its modification time is when the holder started. Older versions rely on that too, and
+otherwise only check whether the file is empty.
 """
 
 import os
@@ -56,7 +57,10 @@ class ProcessNumber:
 
     @property
     def _lock(self) -> int | None:
-        """The lock file's descriptor, while it is ours. After daemonising, its number can be the application's."""
+        """The lock file's descriptor, or None if it no longer refers to that file.
+
+        An application that daemonises closes all descriptors, and may then reuse this one for a file of its own.
+        """
         if self._descriptor is None or self._identity is None:
             return None
         try:
@@ -106,15 +110,19 @@ class ProcessNumber:
         self._amend(_STOPPED)
 
     def find_vacancy(self) -> int | None:
-        """Return an id of the last run of number 1, if that run has ended and left no crash report. Takes no lock."""
-        # If the directory was deleted, another user may have created it again.
+        """Return a value that identifies the last holder of number 1, if that process has exited without a crash.
+
+        Returns None otherwise. Takes no lock.
+        """
+        # If our lock file was deleted, another user may have created the directory again, so do not trust its files.
         if self._path is None or self.is_deleted():
             return None
         try:
             with _first_path(self._path).open("rb", buffering=0) as file:
                 is_vacant = file.read(_MAX_RECORD_BYTES) in (b"", _STOPPED)
                 return os.fstat(file.fileno()).st_mtime_ns if is_vacant else None
-        except OSError:  # Windows cannot read a locked file.
+        except OSError:
+            # On Windows, this also happens while number 1 is held, because a locked file cannot be read.
             return None
 
     def claim_first(self) -> "ProcessNumber | None":
@@ -134,14 +142,18 @@ class ProcessNumber:
         return b""
 
     def _amend(self, record: bytes) -> None:
-        """Replace the record of this process's start, if it still stands, and keep its time."""
+        """Replace the `started` record, unless it has been replaced already.
+
+        The file keeps its modification time, which tells the next holder when this process started.
+        """
         lock = self._lock
         if lock is None or self._path is None or self._read() != _STARTED:
             return
         with suppress(OSError):
             start = os.fstat(lock)
             _overwrite(lock, record)
-            file = lock if os.utime in os.supports_fd else self._path  # Windows needs the path.
+            # On Windows, `os.utime` accepts only a path, and no descriptor.
+            file = lock if os.utime in os.supports_fd else self._path
             os.utime(file, ns=(start.st_atime_ns, start.st_mtime_ns))
 
     def is_deleted(self) -> bool:
@@ -152,7 +164,7 @@ class ProcessNumber:
     def release(self) -> None:
         """Release the number. Idempotent."""
         if (lock := self._lock) is not None:
-            # Closing is enough. Unlocking in a forked child would release the parent's lock.
+            # Close without unlocking. In a forked child, an explicit unlock would also release the parent's lock.
             os.close(lock)
         self._descriptor = None
 

@@ -27,7 +27,7 @@ def read_text_file(
     """
     is_stdin = str(name) == "-"
     try:
-        # Shells do not expand the ~ in KEY@~/FILE.
+        # Expand `~` here, because a shell does not expand it inside an argument such as KEY@~/FILE.
         with nullcontext(sys.stdin.buffer) if is_stdin else open(os.path.expanduser(name), "rb") as file:
             content = file.read(max_bytes + 1 if max_bytes else -1)
             if 0 < max_bytes < len(content):
@@ -42,7 +42,8 @@ def read_text_file(
 
 def decode_text(content: bytes, encoding: str = "utf-8", errors: str = "strict") -> str:
     """Decode text, detecting UTF-16, UTF-32 and byte order marks. Raises ValueError if decoding fails."""
-    detected = json.detect_encoding(content.rstrip(b"\0"))  # A power loss can leave a file full of NUL bytes.
+    # A power loss can leave a file full of NUL bytes. Strip them, or the file would be detected as UTF-32.
+    detected = json.detect_encoding(content.rstrip(b"\0"))
     try:
         return content.decode(encoding if detected == "utf-8" else detected, errors)
     except (UnicodeDecodeError, LookupError):
