@@ -31,7 +31,7 @@ class LoadingRollouts:
         self._is_triggered_by = is_triggered_by
         self._due: _Due | None = None
         self._arrivals_s: dict[str, float] = {}
-        """When each rollout arrived that the callback has had to load."""
+        """The monotonic arrival time of each rollout that the callback has had to load, by rollout ID."""
         self._instant_ids: frozenset[str] = frozenset()
 
     def record_update(self, old: Snapshot[Any], new: Snapshot[Any], loaded: BaseSettings | None) -> None:
@@ -41,7 +41,9 @@ class LoadingRollouts:
             self._due = None
         elif self._is_triggered_by(old.settings, new.settings):
             loaded_ids = _rollout_ids(old)
-            if self._due and not self._matches(loaded, self._due.settings):  # One call may cover both updates.
+            # The call for the previous update has not ended, so its rollouts are not loaded yet either. Keep them due,
+            # because one call may cover both updates.
+            if self._due and not self._matches(loaded, self._due.settings):
                 loaded_ids -= self._due.rollout_ids
             self._due = _Due(new.settings, rollout_ids - loaded_ids)
             earlier = {id_: at_s for id_, at_s in self._arrivals_s.items() if id_ in rollout_ids}
@@ -59,7 +61,10 @@ class LoadingRollouts:
         return rollout_id in self._instant_ids or rollout_id not in self._arrivals_s
 
     def includes(self, rollout_id: str, loaded: BaseSettings | None) -> bool:
-        """Return whether a rollout is loading, unless the caller is itself reacting to its values."""
+        """Return whether the callback has yet to finish its call for a rollout's values.
+
+        Returns False in a thread or task that was itself given those values, such as the callback's own.
+        """
         due = self._due
         if due is None or rollout_id not in due.rollout_ids:
             return False

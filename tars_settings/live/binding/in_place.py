@@ -87,7 +87,8 @@ def update_instance(
 
     snapshot = None
     if local.assigned:
-        with suppress(Exception):  # Validators can raise anything.
+        # Validators can raise any exception. If the build fails, it is repeated below without the assigned values.
+        with suppress(Exception):
             snapshot = build_snapshot(
                 model, local, assignments, previous, last_known_good, carry_over_from=before.settings
             )
@@ -115,12 +116,14 @@ def with_assigned(
         return local, None
     model, extended = type(instance), replace(local, assigned=assigned)
     attempt = run_attempt(model, None, extended, built.assignments, {})
-    # At startup, cached values that conflict with the application's own are rejected like any push.
+    # At startup, also accept assigned values that are valid without the fleet's. The cached values that conflict with
+    # them are then rejected, like any invalid push.
     without_fleet = run_attempt(model, None, extended, (), {}) if is_startup else None
     if attempt.error is None or (without_fleet and without_fleet.error is None):
         return extended, None
     if run_attempt(model, None, local, built.assignments, {}).error is not None:
-        return local, None  # The assigned values are not the cause.
+        # Validation fails even without the newly assigned values, so do not blame them.
+        return local, None
     return local, f"pushes are validated without them, because they are invalid: {attempt.message}. {_ADVICE}"
 
 
@@ -136,7 +139,8 @@ def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
-    with suppress(Exception):  # Validators can raise anything, for example because a file has gone.
+    # A validator can fail now although it passed before, as when a file has gone. The copy is then used instead.
+    with suppress(Exception):
         return build_snapshot(
             type(settings), local, provenance.assignments, carry_over_from=copy, purpose=Purpose.REPRODUCE
         )
@@ -166,7 +170,10 @@ class _Place(NamedTuple):
 
     path: AttributePath
     changed: PathSet
-    """What makes its cached results stale. A kept model has its own set: the new dict or list is no change to it."""
+    """The changed paths, which decide whether the model's cached results are stale.
+
+    A model that is kept inside a replaced dict or list has its own set, because that replacement does not affect it.
+    """
     is_kept: bool = False
     """Whether it is a kept model, or nested in one."""
 
@@ -200,11 +207,17 @@ class _Update:
         self._changes: list[_ModelChange] = []
         inputs = changed_inputs(type(new), getattr(before, "__provenance__", new.__provenance__), new.__provenance__)
         self.root = _Place(path=(), changed=PathSet(updated | inputs))
-        """The place of the whole object. Its changes include a value that the application had assigned in advance."""
+        """The place of the whole object.
+
+        A pushed value counts as changed here even if the application had already assigned the same value.
+        """
         self._copies: dict[int, Any] = {}
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
         self._planned: set[int] = set()
-        """The IDs of the application's models that have a counterpart. One that is in two places cannot follow both."""
+        """The IDs of the application's models that `plan` has visited.
+
+        A model that occurs in two places is updated in place only for the first, because the two may now differ.
+        """
 
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, place: _Place) -> None:
         """Record what to change in one *model* of the application's object, and in the models nested in it.
@@ -218,11 +231,13 @@ class _Update:
         self._copies[id(new)] = model
         self._planned.add(id(model))
         names = old_values.keys() | new_values.keys()
-        if not self._replaced:  # Most values of a large class are the very same objects in both snapshots.
+        # As a shortcut, skip the values that are the same object in both snapshots, as most are. That is not safe if a
+        # push replaces a value that the application has assigned, which must then be overwritten.
+        if not self._replaced:
             names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
 
         changes = {}
-        # Private attributes come last, because they may refer to a field.
+        # Fields first, so that a private attribute that refers to a field gets that field's copy.
         for name in sorted(names, key=is_private):
             child_path = (*place.path, name)
             own_value = own_values.get(name)
@@ -231,7 +246,7 @@ class _Update:
             is_nested_model = not is_private(name) and _is_mutable_model(new_value)
             is_same_model = is_nested_model and type(own_value) is type(seen_values.get(name)) is type(new_value)
             if is_same_model and id(own_value) not in self._planned:
-                # Updated in place, because a module may hold this nested model.
+                # Update the nested model in place, because the application may have kept it, as in `db = settings.db`.
                 self.plan(own_values[name], seen_values[name], old_value, new_value, place._replace(path=child_path))
             elif self._is_replaced(child_path, own_value, old_value, new_value, is_kept=place.is_kept):
                 if not is_private(name):
@@ -241,7 +256,8 @@ class _Update:
 
         for name in cached_names(new):
             cached = vars(new)[name]
-            if cached is not getattr(before, "__dict__", {}).get(name):  # Validation has computed it.
+            # This cached property was computed while the new snapshot was validated, so take its fresh result.
+            if cached is not getattr(before, "__dict__", {}).get(name):
                 changes[name] = cached
                 place.changed.add((*place.path, name))
 
@@ -256,7 +272,9 @@ class _Update:
         if not type(own) is type(seen) is type(before) is type(new):
             return
         if own is before or id(new) in self._copies or id(own) in self._planned:
-            return  # It belongs to a snapshot, which must not change, or it is in another place too.
+            # Do not keep this value: either it is shared with the old snapshot, which must not change, or it also
+            # occurs elsewhere in the settings, and has already been planned there.
+            return
 
         if has_type(new, (dict, list)):
             own_items = public_parts(own) or {}
@@ -276,12 +294,15 @@ class _Update:
 
     def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any, *, is_kept: bool) -> bool:
         if is_private(path[-1]) and path in self._recomputed:
-            # The previous snapshot may differ only because the application has used it, or an object that it shares.
+            # No setting explains why this private attribute differs. The application may only have used it, as by
+            # filling a queue. So keep the application's value if it shares that with the old snapshot, or if the new
+            # value is empty.
             is_shared = own is previous and not is_immutable(own)
             is_empty = value is None or (has_type(value, (dict, list, set)) and not value)
             if is_shared or is_empty:
                 return False
-        if is_kept:  # The snapshots were not compared inside lists.
+        # `_updated` has no paths inside lists, where a kept model may be, so compare the two values directly.
+        if is_kept:
             is_reference = id(value) in self._copies
             return is_reference or not are_same(previous, value)
         return self._outdated.overlaps(path) and self._updated.overlaps(path)
@@ -291,7 +312,8 @@ class _Update:
             self._reset_lazy_state(change)
         for change in self._changes:
             owner = type(change.model)
-            # That includes those without a value: a thread may be computing one from the old settings.
+            # Reset even a stale cached property that has no value yet. Another thread may be computing one from the old
+            # settings, and the reset makes `_assign` replace the `__dict__` that would receive it.
             for name in cached_property_names(change.model) - change.values.keys():
                 if is_cache_stale(owner, change.place.path, name, change.place.changed):
                     change.values[name] = MISSING

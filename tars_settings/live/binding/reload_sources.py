@@ -20,7 +20,10 @@ from tars_settings.settings.provenance import DEFAULTS_SOURCE, LocalValues, loca
 
 _FLEET = "FleetSettingsSource"
 _NEVER_KEPT = ("InitSettingsSource", DEFAULTS_SOURCE, _FLEET)
-"""The arguments are passed again, except to a copy, which does not inherit them."""
+"""The sources whose vanished values are not restored.
+
+Constructor arguments need no restoring, because they are passed again. A copy of an object does not inherit them.
+"""
 
 
 def read_at_join(model: type[Settings], instance: Settings | None) -> LocalValues:
@@ -28,12 +31,13 @@ def read_at_join(model: type[Settings], instance: Settings | None) -> LocalValue
     earlier = local_values_of(instance)
     if earlier is None:
         return read_local_values(model, instance)
-    # A program that had found none of its files may have changed to their directory since.
+    # Look for the files where they were found before. If none was found, search afresh, because the program may have
+    # changed to their directory since.
     local = read_local_values(model, instance, earlier if earlier.files.locations else None)
     removed = _variable_names(earlier) - _variable_names(local)
     vanished = {}
     for source, values in earlier.by_source.items():
-        # A dotenv file also has variables that are not for the class.
+        # Keep only the class's own values, because a dotenv file can also have unrelated variables.
         own = {name: value for name, value in values.items() if name in earlier.values}
         vanished[source] = _vanished_values(model, own, local.by_source.get(source, {}), removed)
     files = replace(local.files, dotenv_variables={**earlier.files.dotenv_variables, **local.files.dotenv_variables})
@@ -74,8 +78,8 @@ def _vanished_values(
 ) -> dict[str, Any]:
     """Return what one source has lost, given the names of the *removed* variables.
 
-    A part of an object counts only if a variable has gone with it: `DB__PASSWORD`, or `DB` itself. Otherwise the
-    object has been changed.
+    Suppose that `db` has lost its `password`. That counts only if the variable `DB__PASSWORD` or `DB` was removed.
+    Otherwise, `db` was set to a new value without a password, which must not be restored.
     """
     delimiter = str(model.model_config.get("env_nested_delimiter") or "").upper()
     removed_parts = set()
@@ -101,7 +105,8 @@ def _restore(model: type[BaseModel], local: LocalValues, earlier: Mapping[str, M
     vanished = {}
     stronger: dict[str, Any] = {}
     is_above_fleet = True
-    for source, present in local.by_source.items():  # Highest precedence first.
+    # The sources come in order of precedence, so `stronger` holds the values that override the current source.
+    for source, present in local.by_source.items():
         if source == _FLEET:
             is_above_fleet = False
         lost = {} if source in _NEVER_KEPT else _missing(model, earlier.get(source, {}), present)
@@ -147,7 +152,7 @@ def _merge(model: type[BaseModel], lower: Mapping[str, Any], upper: Mapping[str,
 
 
 def _name_in(model: type[BaseModel], name: str, values: Mapping[str, Any]) -> str:
-    """Return the name under which *values* has the field with an input name. If it has none, return that name."""
+    """Return the key under which *values* has the field that *name* is an alias of. If it has none, return *name*."""
     if name in values:
         return name
     for field in fields_of(model).values():

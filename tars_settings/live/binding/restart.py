@@ -40,7 +40,7 @@ def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
     keys = []
     for path in _iter_changed_paths(root, old, new, path=(), assigned=new.__provenance__.pinned):
         field_name, *rest = path
-        # Operators may know a field by other names, such as its environment variable.
+        # Report the field under each name that operators know it by, such as its environment variable.
         aliases = [name for name, part in schema.properties.items() if part.common == field_name]
         for name in aliases or [field_name]:
             keys.append(join_names((name, *rest)))
@@ -55,7 +55,7 @@ def _iter_changed_paths(
         return
     old_children = _find_children(old)
     new_children = _find_children(new)
-    # The root is always compared by field, or no key could be reported.
+    # A value whose type has changed is compared as a whole. The root is exempt, because it has no key to report.
     has_other_type = bool(path) and type(old) is not type(new)
     is_leaf = old_children is None or new_children is None or has_other_type
     if is_leaf and declared.is_restart_only:
@@ -63,7 +63,7 @@ def _iter_changed_paths(
             yield path
         return
 
-    # A live value can contain restart-only ones, also if it was None before or is None now.
+    # Look inside the value even if it is None before or after: a model that needs no restart can have fields that do.
     old_children = old_children or {}
     new_children = new_children or {}
     options = declared.options()
@@ -75,9 +75,11 @@ def _iter_changed_paths(
             if child.is_field:
                 yield changed_path
             elif path:
-                yield path  # Validation can rename a dict's entries, so their names may not be the pushed ones.
+                # Report the whole dict. Validation can rename its entries, so their names may not be the pushed ones.
+                yield path
             else:
-                yield (name,)  # An extra field of the settings class has no parent to report.
+                # An extra field of the settings class is not inside any dict, so report its own name.
+                yield (name,)
 
 
 def _declaration_of(name: str, options: Sequence[Schema], *, is_parent_restart_only: bool) -> _Declaration:

@@ -49,10 +49,14 @@ class CrashLoop:
 
 
 def detect_ending(error: BaseException | None) -> Ending:
-    """Return how a class leaves that is closed now. *error* is the exception in flight, if any."""
+    """Return whether closing a handle now is a clean exit, a crash or unconfirmed.
+
+    *error* is the exception that is being handled, if any.
+    """
     if crash := find_crash(error):
         return crash
-    # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
+    # A cancellation or an `atexit` handler does not prove a clean exit. A crash elsewhere also cancels tasks, and also
+    # runs those handlers after the main thread has stopped.
     return UNCONFIRMED if is_cancellation(error) or not main_thread().is_alive() else CLEAN
 
 
@@ -91,10 +95,13 @@ def find_uncaught_exception() -> BaseException | None:
     if main_thread().is_alive():
         return None
     if hasattr(sys, "ps1"):
-        return None  # An interactive session survives its exceptions.
+        # An interactive session sets `sys.last_value` for every error, and goes on running.
+        return None
     error: BaseException | None = getattr(sys, "last_value", None)
     if error is None or error.__traceback__ is None:
         return None
     if error.__traceback__.tb_frame.f_back is not None:
-        return None  # It did not reach the outermost frame. Tkinter and pytest also store exceptions that they catch.
+        # The exception did not reach the outermost frame, so something caught it. Tkinter and pytest store caught
+        # exceptions in `sys.last_value` too.
+        return None
     return error

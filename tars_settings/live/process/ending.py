@@ -24,11 +24,17 @@ from tars_settings.storage.process_number import Record
 MAX_STARTUP_WAIT_S = 5.0
 """How long startup waits for the broker at most: after a crash, or for a required value."""
 WAIT_AFTER_KILL_S = 1.0
-"""The shorter wait after what may be a native crash, but also the usual end of a job, as by `os._exit`."""
+"""The shorter wait after a process that left no record of its exit.
+
+It may have crashed in native code, but many jobs also end that way normally, as by `os._exit`.
+"""
 
 
 class Exit(Enum):
-    """The three ways in which a process ends. Only a crash is a problem, and only a clean exit spares a rollout."""
+    """The three ways in which a process ends.
+
+    Only a crash is reported as a problem, but a rollout tolerates only a clean exit.
+    """
 
     CLEAN = auto()
     UNCONFIRMED = auto()
@@ -55,9 +61,9 @@ class Pushes(Enum):
 
     APPLIED = auto()
     HELD_BACK = auto()
-    """They are applied, and have triggered a callback, but are not acknowledged yet."""
+    """The pushes are applied, but not acknowledged yet, because one has triggered a callback."""
     TOO_LATE = auto()
-    """One has missed a class that was closing, or still starting."""
+    """A push has missed a class that was closing, or still starting."""
     UNKNOWN = auto()
     """The process has never caught up, or an update has failed."""
 

@@ -111,7 +111,7 @@ def _iter_variables(
             if value is None or name.upper().startswith(PREFIX):
                 continue
             key = key_of_variable(model, keys, name)
-            # A class with `extra="forbid"` rejects any dotenv entry that it does not read, so all of them matter.
+            # Include every dotenv entry, because a class with `extra="forbid"` fails on an entry that it does not read.
             if key or source == DOTENV or name.upper() in wanted:
                 yield LocalInput(source=source, key=key, variable=name, value=value)
 

@@ -14,9 +14,15 @@ from tars_settings.protocol.events import Connected, Event, Now, Publish, Publis
 from tars_settings.protocol.status import Status, encode_status, parse_status, pod_lifetime_s
 
 MAX_CLOCK_JUMP_S = 60.0
-"""A larger clock jump triggers a new status: operators treat a worker as offline once its status is 25 minutes old."""
+"""If the wall clock jumps by more than this, the worker publishes a status with a new timestamp.
+
+Its last one could otherwise look 25 minutes old, at which age operators treat a worker as offline.
+"""
 MAX_STATUS_AGE_S = 660.0
-"""When an unchanged status is republished (H1). By default a catch-up comes first, and causes a status itself."""
+"""The age at which an unchanged status is published again (H1).
+
+By default, the periodic catch-up comes sooner, and causes a new status anyway.
+"""
 
 _log = GuardedLogger()
 
@@ -54,7 +60,7 @@ class StatusPublisher:
         return self._read_back.has_ended
 
     def observe(self, event: Event, will: bytes) -> None:
-        """Start the read-back afresh in each session, and track what may have become of the schemas."""
+        """Restart the read-back in each new session, and record new sessions and denials for the schema uploads."""
         if isinstance(event, Connected):
             runtime = self._client.runtime
             self._read_back = StatusReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
@@ -75,7 +81,7 @@ class StatusPublisher:
             self.has_name_clash = found is Found.NAME_CLASH
 
     def poll(self, now: Now) -> None:
-        """Find out what has become due, because time has passed or the broker may have lost it."""
+        """Mark the status and the schemas as due if they are too old, or if the broker may have lost them."""
         peer = self._client.peer
         self._check_status(now.s)
         if self._catch_ups != peer.completed_catch_ups:
@@ -93,7 +99,9 @@ class StatusPublisher:
     def publish_schemas(self, bindings: Iterable[Binding[Any]]) -> Iterator[Publish]:
         """Yield a message for each schema that is due, and record it as published."""
         if self._client.peer.key_problem:
-            return  # It would replace a schema that the fleet can read (P5).
+            # This worker's fleet key may be outdated or wrong. A schema encrypted with it would replace one that the
+            # fleet can read (P5).
+            return
         store = self._client.peer.store
         self._schema_uploads.use_read_key(store.cipher.read_key_id)
         for binding in bindings:
@@ -112,7 +120,8 @@ class StatusPublisher:
         self._next_refresh_s = now.s + MAX_STATUS_AGE_S
         stamped = replace(status, at=int(now.unix_s))
         self._read_back.on_published(stamped, now.s)
-        if self._read_back.next_s == math.inf:  # The worker is idle, so an echo would only cost bytes.
+        # No read-back is scheduled, so stop the broker from sending this status back, which would only cost bytes.
+        if self._read_back.next_s == math.inf:
             self._stop_echo(may_unsubscribe=now.s >= self._read_back.watch_until_s and not self.has_name_clash)
         message = self.to_message(stamped)
         self._schema_uploads.on_status_published(message.payload)
@@ -132,7 +141,8 @@ class StatusPublisher:
         if not (transport and self._client.may_read(self._topic)):
             self._read_back.cancel()
         elif self._read_back.poll(now_s):
-            # Without `skip_own`, because a broker may apply that option to the retained message too.
+            # Subscribing makes the broker send the retained status. Do not pass `skip_own`, because a broker may then
+            # omit that message too, since this worker has published it.
             transport.subscribe([self._topic])
             self._is_echoed = True
 

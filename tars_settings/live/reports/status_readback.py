@@ -8,13 +8,19 @@ from msgspec.structs import replace
 from tars_settings.protocol.status import Status
 
 MAX_REPAIRS = 6
-"""The limit on consecutive repairs, so that neither a faulty broker nor another host causes endless traffic."""
+"""How often in a row a worker republishes a status that the broker has lost or replaced.
+
+Without a limit, a faulty broker or another host could cause endless traffic.
+"""
 WATCH_S = 500.0
-"""How long after connecting a will of the previous session is expected. A cluster can take several minutes."""
+"""How long after connecting the broker may still publish the previous session's will. A cluster can take minutes."""
 RESPONSE_FACTOR = 2
 """How long to wait for the retained status, as a multiple of the delay before the read-back."""
 SCHEMA_AGE_S = 300.0
-"""The age from which a catch-up causes an upload. The second read of a session comes earlier, a periodic one later."""
+"""After a catch-up, the schemas are uploaded again if the last upload is at least this old.
+
+That excludes the catch-up one minute after connecting, and includes the periodic ones.
+"""
 FRUGAL_SCHEMA_AGE_S = 86_400.0
 
 
@@ -92,9 +98,11 @@ class StatusReadBack:
     def on_received(self, status: Status | None, *, retained: bool) -> Found | None:
         """Classify a message on the status topic, and request a repair if needed. Return None if it proves nothing."""
         if self._published is None or (retained and not self._is_reading):
-            return None  # The broker sent it before it received the latest status.
+            # This message may predate our latest status, so it does not show what the broker holds now.
+            return None
         found = self._classify(status, self._published)
-        # MQTT 3.1.1 echoes each status, possibly after the next was published. The scheduled read-back decides.
+        # With MQTT 3.1.1, the broker sends each of our statuses back, possibly after we have published the next one.
+        # Such an echo looks outdated, so leave the decision about a repair to the scheduled read-back.
         may_be_echo = status is not None and status.run == self._published.run and self.next_s < math.inf
         if retained:
             self.cancel()
@@ -112,7 +120,8 @@ class StatusReadBack:
         if status.run == published.run:
             return Found.CURRENT if status == published else Found.OUTDATED
         previous, self._foreign = self._foreign, status
-        # A process whose clock is behind looks like a predecessor until it publishes again.
+        # A status from before our first one is normally an earlier process's. But a running process whose clock is
+        # behind looks the same, so also report a clash if that process has published again.
         has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
         return Found.NAME_CLASH if has_advanced or status.at >= self._first_at else Found.OUTDATED
 

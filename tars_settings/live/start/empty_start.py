@@ -11,12 +11,20 @@ from tars_settings.settings.stored_values import has_last_known_good
 
 _log = GuardedLogger()
 _warned: set[tuple[Path, str]] = set()
-"""By fleet directory and service. `fetch` and a server can both start a service, which can have several classes."""
+"""The fleet directories and services for which the warning was logged.
+
+Otherwise, `fetch` and a server could both log it, and so could each class of a service.
+"""
 
 
 def warn_if_empty(config: FleetConfig, service: str, assignments: Sequence[Assignment]) -> None:
-    """Log once if a start that has not read the broker has no *assignments*, unless the cache shows that none exist."""
-    has_values = any(it.scope != ALL for it in assignments)  # Another service on this host may have cached `_all`.
+    """Warn once that a service starts without pushed values. Call this only if the broker has not been read.
+
+    A last-known-good file suppresses the warning, because it shows that this host has read the service's values before.
+    """
+    # Ignore values pushed to `_all`. Another service on this host may have cached those, so they do not show that this
+    # service's own values were ever read.
+    has_values = any(it.scope != ALL for it in assignments)
     if has_values or (config.fleet_dir, service) in _warned or has_last_known_good(config, service):
         return
     _warned.add((config.fleet_dir, service))

@@ -34,7 +34,7 @@ def load_first_settings(binding: Binding[Any], client: Client | None, end_s: flo
         try:
             update_binding(binding, client, is_first=True)
             return
-        except Exception as error:  # Validators can raise anything.
+        except Exception as error:  # The application's validators can raise any type of exception.
             if not may_need_pushed_value(error, binding.local):
                 raise
             _wait_for_broker(binding, client, end_s)
@@ -60,7 +60,7 @@ def _has_caught_up(client: Client) -> bool:
 
 
 def _find_obstacle(binding: Binding[Any], client: Client | None) -> str | None:
-    """Return what keeps the fleet's latest values from a joined class. None if nothing does, or there is no fleet."""
+    """Return why a joined class may lack the fleet's latest values. None if it has them, or there is no fleet."""
     if not binding.config.has_fleet:
         return None
     if client is None:
@@ -75,6 +75,7 @@ def explain_unread(client: Client) -> str:
     if problems := client.problems:
         return "; ".join(problems)
     if client.peer.is_connected:
-        # A catch-up takes longer to give up on the trust document than `fetch` waits.
+        # The client is connected, but reports no problem yet: `fetch` stops waiting before the client gives up on a
+        # missing trust document. So name the likely causes here.
         return f"{client.server} has not sent this fleet's values: check the fleet key, the prefix and the network"
     return f"{client.server} is not responding: check the network and the broker"

@@ -14,14 +14,20 @@ A unit that succeeds after its timeout is a failure, but ends a streak: the serv
 from tars_settings.live.work.shared_counts import WINDOW_S, Window
 
 MIN_FAILING_S = 10
-"""Failures in fewer seconds may be chance, or one short outage."""
+"""How many different seconds must have a failure. Failures in fewer seconds may be chance, or one short outage."""
 FORGIVEN_FAILURES_PER_WINDOW = 5
-"""The window is judged every second, so without a margin, chance alone would soon reach any share."""
+"""How many failures are ignored. The window is judged every second, so chance alone would otherwise raise alarms."""
 FORGIVEN_S = 3
-"""After a rollout has cleared the window, one short outage would otherwise be a large share of it."""
+"""How many of the worst seconds are ignored.
+
+After a rollout has cleared the window, one short outage would otherwise be a large share of it.
+"""
 MIN_STREAK = 3
 MAX_STREAK = 30
-"""The streak that a limit of 100% needs. Where failures are usual, so are short streaks."""
+"""How many failures in a row are a problem if `max_failure_rate` is 1. Lower rates need proportionally fewer.
+
+A service that tolerates many failures also has short streaks of them by chance.
+"""
 CLEAR_AFTER_S = 60
 
 
@@ -76,7 +82,8 @@ class FailureRate:
         if is_frequent or is_down:
             window.problem_end_s = window.last_failure_s + CLEAR_AFTER_S
         if 0 < window.problem_end_s <= now_s and not window.streak:
-            self.clear()  # Otherwise, one more failure would bring the problem back.
+            # Forget the old outcomes too. If they stayed in the window, one more failure would bring the problem back.
+            self.clear()
         return bool(window.problem_end_s)
 
     def clear(self) -> None:

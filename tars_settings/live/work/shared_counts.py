@@ -1,6 +1,6 @@
 """Counts in memory that forked children share, so that a pool is judged as a whole, however fast it recycles.
 
-There is no lock, which a killed process could keep, so a race loses a few outcomes.
+There is no lock, because a killed process would never release it. A race can therefore lose a few outcomes.
 
 gunicorn's master imports this module, so it must not import `ssl`, which gevent patches later.
 """
@@ -17,7 +17,7 @@ from typing import TypeVar
 from tars_settings.limits import MAX_COUNTED_ROLLOUTS, MAX_SUBJECT_BYTES, MAX_SUBJECTS
 
 WINDOW_S = 60
-"""Only seconds with traffic count, so a quiet service is judged by its last 60 requests."""
+"""The length of the window. Only seconds with traffic count, so a quiet service is judged by its last 60 requests."""
 MAX_HANDLES_IN_POOL = 8
 
 
@@ -75,7 +75,9 @@ class SubjectCounts(ctypes.Structure):
     def claim_rollout(self, rollout_id: str) -> tuple[RolloutCounts, bool]:
         """Return the counts of a rollout, and whether they are new. New ones replace the oldest."""
         rollouts: list[RolloutCounts] = list(self.rollouts)
-        oldest = min(rollouts, key=attrgetter("position"))  # Before the search, so that racing processes agree.
+        # Pick the slot to reuse before searching. If another process claims that slot in between, the search finds its
+        # entry, or both write the same slot. Otherwise, one rollout could end up with two slots.
+        oldest = min(rollouts, key=attrgetter("position"))
         for counts in rollouts:
             if counts.id == rollout_id.encode():
                 return counts, False
@@ -115,7 +117,10 @@ def claim_pool(class_name: str) -> Pool:
 
 
 def _claim(slots: Sequence[_Slot], name: bytes) -> _Slot | None:
-    """Return the slot with a name, or name a free one. Processes agree on it, in whatever order they meet names."""
+    """Return the slot that has this name, or give the name to a free one. Return None if all are taken.
+
+    The search starts at the name's hash, so that processes pick the same slot in whatever order they meet the names.
+    """
     for offset in range(len(slots)):
         slot = slots[(zlib.crc32(name) + offset) % len(slots)]
         if slot.name in (name, b""):
