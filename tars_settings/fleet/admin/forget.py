@@ -1,8 +1,8 @@
 """Choosing the workers that `status --forget` removes.
 
-A worker that dies together with its broker looks online until its status is stale. It is removed earlier only on two
-pieces of evidence: it has missed a push, and it responds to none of several queries. A running worker that is removed
-all the same publishes its status again (H9).
+A worker that dies together with its broker looks online until its status is stale. Before that, the worker is removed
+only if it has missed a push and also responds to none of several queries. If a running worker is removed by mistake, it
+publishes its status again (H9).
 """
 
 from enum import Enum, auto
@@ -22,7 +22,7 @@ class Verdict(Enum):
     UNRESPONSIVE = auto()
     RESPONSIVE = auto()
     UNKNOWN = auto()
-    """It has missed a push, and cannot be queried."""
+    """The worker has missed a push, and cannot be queried."""
 
     @property
     def is_removed(self) -> bool:
@@ -56,7 +56,8 @@ def _probe(observer: Observer, signer: Signer, suspects: list[Worker]) -> dict[s
     asked = [worker for worker in suspects if _may_respond(worker)]
     unresponsive = find_unresponsive(observer, signer, asked)
     if unresponsive:
-        observer.client.catch_up(TIMEOUT_S)  # Raises if it is the broker that has stopped responding.
+        # If the broker has stopped responding, this raises, so that running workers are not judged unresponsive.
+        observer.client.catch_up(TIMEOUT_S)
     verdicts = {worker.name: Verdict.RESPONSIVE for worker in asked}
     for worker in unresponsive:
         verdicts[worker.name] = Verdict.UNRESPONSIVE
@@ -64,7 +65,7 @@ def _probe(observer: Observer, signer: Signer, suspects: list[Worker]) -> dict[s
 
 
 def _judge(before: Worker, after: Worker, probe: Verdict) -> Verdict:
-    """Judge a worker by its state before and after the queries, and by their result (`UNKNOWN` if it got none)."""
+    """Judge a worker by its state before and after the queries, and by *probe* (`UNKNOWN` if it was not queried)."""
     if not after.is_online and not after.is_silent:
         return Verdict.OFFLINE
     has_reported = after.status.at != before.status.at
@@ -80,5 +81,5 @@ def _is_late(snapshot: FleetSnapshot, worker: Worker) -> bool:
 
 
 def _may_respond(worker: Worker) -> bool:
-    """Return whether a query is worth sending. A silent worker may only have a slow clock."""
+    """Return whether a query is worth sending. A worker with a stale status may be running with a slow clock."""
     return worker.status.answers and (worker.is_online or worker.is_silent)
