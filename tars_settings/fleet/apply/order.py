@@ -1,12 +1,12 @@
-"""The order in which pushes are published, so that no worker gets a value only in passing.
+"""The order in which `apply` publishes its pushes, so that no worker briefly gets an unintended value.
 
-Between a scope's push and those of the scopes that it inherits from, its workers hold a mixture of old and new values.
-Each push goes after those wider ones, unless an earlier place gives a better mixture. A scope has only one push, so
-every place can be bad: for example, if it gains one override and loses another. It then goes first.
+Between a scope's push and those of the wider scopes that it inherits from, its workers hold a mixture of old and new
+values. Each push goes after the wider ones, unless an earlier place gives a better mixture. A scope has only one push,
+so every place can be bad: for example, if the scope gains one override and loses another. Its push then goes first.
 
-Settings can depend on each other in ways that no schema shows. So if two places are equally good, a scope precedes a
-change that it newly overrides, and its removals precede those of a wider scope, unless workers
-reject that (see `removals`).
+Settings can depend on each other in ways that no schema shows. So if two places are equally good, a push that adds an
+override goes before the wider push that changes the same key. Likewise, a push that only removes values goes before a
+wider push that only removes values, unless workers reject that order (see `removals`).
 """
 
 import math
@@ -34,16 +34,18 @@ class _Passing(Enum):
 
 
 def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[PlannedPush]:
-    """Return plans in the order of publishing. They must be sorted from the widest scope to the narrowest."""
+    """Return the plans in the order of publishing. Pass *plans* sorted from the widest scope to the narrowest."""
     old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
     by_scope = {plan.scope: plan for plan in plans}
-    # A rank ends with infinity, so that replacing its end gives a rank just before it.
+    # Pushes are sorted by rank. Each rank ends with infinity, so that another rank can be placed just before it:
+    # `(2, 1, -3, inf)` sorts after `(1, inf)` and before `(2, inf)`.
     ranks: dict[str, tuple[float, ...]] = {}
     for number, plan in enumerate(plans):
         above = snapshot.scopes_above(plan.scope)
         wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
         if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
-            # Of the pushes with the same successor, the wider ones come first, and equals in reverse.
+            # Rank this push just before its successor. Among pushes with the same successor, wider scopes come first
+            # (`len(above)`), and equally wide scopes come in reverse order (`-number`).
             ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
         else:
             ranks[plan.scope] = (number, math.inf)
@@ -51,7 +53,7 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
 
 
 class _Transition:
-    """The way of one scope's workers from the old values to the new ones."""
+    """The values that one scope's workers hold on their way from the old state to the new one."""
 
     def __init__(self, snapshot: FleetSnapshot, plan: PlannedPush, old: PlannedValues, new: PlannedValues) -> None:
         self._snapshot, self._plan, self._scope = snapshot, plan, plan.scope
@@ -109,7 +111,7 @@ class _Transition:
             yield from self._find_passing(old, passing, new, f"{key}.")
 
     def _get(self, tree: Any, name: str, key: str) -> Any:
-        """Return a value of a section, or the default of a dict that is not pushed: any pushed dict replaces that."""
+        """Return the entry *name* of *tree*. For a dict that is not pushed, return the default that a push replaces."""
         value = tree.get(name, UNSET) if isinstance(tree, dict) else tree
         if value is UNSET:
             for part in self._snapshot._scope_schema(self._scope).schema.find(key):
@@ -123,7 +125,8 @@ def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> 
         return True
     if earlier[_Passing.VALUE]:
         return False
-    # The wider scope's part of a section works alone, so it is the last to go and the first to come.
+    # Suppose that a wider and a narrower scope each set a part of a nested model. Only the wider scope's part works
+    # alone, so the narrower scope must remove its part earlier, and add its part later.
     if later[_Passing.PART_OF_REMOVED_SECTION]:
         return True
     return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]

@@ -1,7 +1,7 @@
-"""Pushes that only remove values. Workers validate them in their turn, because they may need the earlier pushes.
+"""Validating pushes that only remove values. Each is validated when it is due, as it may need the earlier pushes.
 
-No schema shows whether a group's values need the service's, or the service's need the group's. So a removal precedes
-the push of a wider scope only if workers accept it there. Otherwise, it goes last.
+No schema shows whether a group's values need the service's, or the service's need the group's. So a removal is
+published before the push of a wider scope only if workers accept the removal at that point. Otherwise, it goes last.
 """
 
 from collections import deque
@@ -46,5 +46,6 @@ def validate_in_turn(
                 continue
             error.add_note(f"Nothing was pushed to {plan.scope}. {SECTION_REMEDY} To push anyway, add --force.")
             raise
-        # Only a strict run promises to validate removals, so only it warns of workers that were not queried.
+        # Pass on the workers that could not validate the removal only if *is_strict*. Other runs do not promise to
+        # validate removals, so they must not warn about those workers.
         yield replace(plan, unvalidated=validated.unvalidated) if is_strict else plan

@@ -35,7 +35,8 @@ def plan_pruning(
     temporary = [it.key for it in assignments if it.for_s and not pruned.overlaps(it.key)]
     staying, headings = KeySet([*listed, *kept, *temporary]), KeySet(empty_sections)
 
-    # Only an object that was pushed whole leaves `{}` behind when its fields are unset.
+    # Find the sections to unset as a whole. If an object was pushed whole, unsetting only its fields would leave `{}`
+    # behind, which keeps an optional model on. An object that was pushed field by field leaves nothing.
     sections, deleted = [], KeySet()
     for whole in sorted(it.key for it in assignments if not (it.is_unset or it.for_s)):
         for key in _list_sections(whole, look_up(stored, whole), skipped=surplus):
