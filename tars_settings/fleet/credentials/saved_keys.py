@@ -1,8 +1,8 @@
 """The keys that a `Fleet` saves and hands out, which can be newer than those that it connects with.
 
-A `Fleet` can outlive its keys: a command, or its own `keys`, may save new ones in `operator.env`. A key in that file
-replaces the fleet's only if it was saved after the `Fleet` was created. Before that, the caller had the choice, and an
-outdated file must not override the environment.
+A `Fleet` can outlive its keys: a command, or `Fleet.keys`, may save new ones in `operator.env`. A key in that file
+replaces the `Fleet`'s own only if it was saved after the `Fleet` was created. An older key in the file is ignored,
+because the caller chose the configuration, and an outdated file must not override the environment.
 """
 
 import threading
@@ -31,7 +31,7 @@ class _FileKeys(NamedTuple):
 
 
 class SavedKeys:
-    """Follows the keys in an operator's `operator.env`, from the moment of its creation. Thread-safe."""
+    """Tracks the keys that are saved in `operator.env` after this object was created. Thread-safe."""
 
     def __init__(self, config: FleetConfig) -> None:
         self.first_config = config
@@ -58,7 +58,7 @@ class SavedKeys:
         return config
 
     def save(self, *, fleet_key: FleetKey | None = None, writer_key: Signer | None = None) -> None:
-        """Save a new key together with the latest other one. Raises StorageError."""
+        """Save a new fleet key or writer key, and keep the latest value of the other key. Raises StorageError."""
         with self._lock:
             latest = self.latest()
             config = replace(
