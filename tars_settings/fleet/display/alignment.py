@@ -13,7 +13,7 @@ from difflib import SequenceMatcher
 MAX_COMPARISONS = 2_500
 """The largest product of two lengths that difflib receives."""
 RUN_LENGTHS = (48, 12, 4, 1, 1)
-"""The length of the unique runs to split at, in each round."""
+"""For each round of splitting, how many consecutive items form a run. Only unique runs are split at."""
 
 Pair = tuple[int, int]
 """The old and the new index of an item."""

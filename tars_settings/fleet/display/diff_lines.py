@@ -53,9 +53,9 @@ class DiffLine(Struct, frozen=True):
 
 
 def format_differences(differences: Sequence[Difference], formatter: Formatter | None = None) -> list[DiffLine]:
-    """Return the lines of a diff. Where a setting changes, its parts that keep their value are only counted.
+    """Return the lines of a diff. If only some parts of a setting change, one line counts the unchanged parts.
 
-    They are not omitted altogether, because their source changes: a pushed field no longer follows the default.
+    The unchanged parts are worth that line because their source changes: a pushed field no longer follows the default.
     """
     changed = {_field_of(it) for it in differences if not _keeps_value(it)}
     lines = []

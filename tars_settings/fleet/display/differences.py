@@ -32,7 +32,7 @@ TEMPORARY = "temporary"
 
 _BARE_NAME = re.compile(r"[A-Za-z_][\w./@:%-]*", re.ASCII)
 _encode = partial(json.dumps, sort_keys=True)
-"""Unlike `==`, this distinguishes `1`, `1.0` and `True`."""
+"""Encodes a value for comparison. Unlike `==` on the values, the texts distinguish `1`, `1.0` and `True`."""
 
 
 class Difference(Struct, frozen=True, omit_defaults=True):
@@ -58,7 +58,7 @@ class Difference(Struct, frozen=True, omit_defaults=True):
     old_source: str = ""
     """`default`, `temporary`, or the scope that the old value is inherited from. Empty for the scope's own value."""
     new_source: str = ""
-    """The same for the new value, which an unset uncovers."""
+    """Like `old_source`, for the new value. After an unset, it names the default or the scope that now applies."""
     is_masked: bool = False
     """Whether the part is masked only because its setting contains a secret, or because no class defines it.
 
@@ -178,7 +178,10 @@ def _describe_change(place: _Place, old: _Value, new: _Value) -> Difference:
 
 
 def _masked_parts(value: _Value) -> list[str]:
-    """Return what the masks stand for, to tell whether a password has changed together with the text around it."""
+    """Return the real text behind each mask in a value.
+
+    Comparing these shows whether a password in a URL has changed, even if the rest of the URL has changed too.
+    """
     if value.real == value.shown:
         return []
     if not (isinstance(value.real, str) and isinstance(value.shown, str) and MASK in value.shown):
@@ -220,7 +223,8 @@ def _compare_lists(place: _Place, old: _Value, new: _Value) -> Iterator[Differen
             if is_moved:
                 yield Difference(item.key, item.label, "moved", path=item.path, old=old_item.shown, moved_to=new_index)
             yield from _compare(item, old_item, new_item)
-        elif new_index is not None:  # Only an added item is named after its place in the new list.
+        elif new_index is not None:
+            # The item was added, so it has no old index. All other items are labelled by their place in the old list.
             yield from _compare(place.item(new_index, new_names), _ABSENT, new_item)
 
 
@@ -242,13 +246,15 @@ def _pair_items(old: Sequence[str], new: Sequence[str], *, by_name: bool) -> Ite
                 yield _ItemPair(old_index=i, new_index=None)
             for j in added:
                 yield _ItemPair(old_index=None, new_index=j)
-        else:  # An item that takes the place of another counts as its new version.
+        else:
+            # Without names, an added item at the place of a removed one is shown as a change of that item.
             for old_index, new_index in zip_longest(removed, added):
                 yield _ItemPair(old_index, new_index)
         for i in old_gap:
             if i in moves:
                 yield _ItemPair(old_index=i, new_index=moves[i], is_moved=True)
-        # A kept item follows each gap but the last. If it was matched by name, its content can still differ.
+        # Also yield the matched item that follows this gap (the last gap has none). It was matched only by name, so its
+        # content may have changed.
         if by_name and gap_index < len(kept):
             i, j = kept[gap_index]
             yield _ItemPair(old_index=i, new_index=j)

@@ -1,7 +1,8 @@
 """The structure of a value that is masked as a whole, as far as its schemas declare it.
 
-A schema cannot clear a value for display. `Secret[int]` looks like `int` in it, and a push signs only which settings
-are secret, so an item's field may have been a secret when it was pushed. Field names are code, and safe to show.
+A schema cannot prove that a value is safe to display. `Secret[int]` looks like `int` in a schema, and a push records
+only which settings are secret, so a field of a list item may have been a secret when it was pushed. Field names come
+from the code, so they are safe to show.
 """
 
 from collections.abc import Iterable, Sequence
@@ -17,7 +18,8 @@ def outline(value: Any, schemas: Sequence[Schema]) -> Any:
         return [outline(item, _below(schemas, 0)) for item in value]
     if isinstance(value, dict) and any(schema.has_fields for schema in schemas):
         fields = {name: _below(schemas, name) for name in value}
-        if all(fields.values()):  # An undeclared name is data.
+        # Show the names only if a schema declares them all. Any other name is pushed data, and could be a secret.
+        if all(fields.values()):
             return {name: outline(value[name], fields[name]) for name in value}
     return MASK
 

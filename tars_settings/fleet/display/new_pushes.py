@@ -25,14 +25,17 @@ class NewPushes:
         """Return what a later snapshot adds."""
         previous, self._store = self._store, snapshot.pushes.store
         is_trust_new = previous.trust != self._store.trust
-        if is_trust_new:  # It can revoke any push.
+        if is_trust_new:
+            # A new trust document can revoke a push of any age, so look at the whole history.
             pushes = self._list_pushes(snapshot)
         else:
             snapshot = FleetSnapshot(snapshot.pushes.since(previous), snapshot.reports)
             pushes = [push for push in self._list_pushes(snapshot) if not push.is_revoked]
         new = [push for push in pushes if _identify(push) not in self._seen]
         if is_trust_new:
-            self._seen.clear()  # A revoked push that `--since` keeps is new when it applies again.
+            # Forget the earlier states of the pushes. If `keys revoke --since` re-signs a revoked push, that push then
+            # counts as new when it applies again.
+            self._seen.clear()
         self._seen.update(map(_identify, pushes))
         return News(new, snapshot)
 

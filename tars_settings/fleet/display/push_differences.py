@@ -32,7 +32,7 @@ class View(Protocol):
 def compare_views(key: str, old: View, new: View, mask: Mask) -> Iterator[Difference]:
     """Yield the differences at a key, including a value that changes only its source.
 
-    A nested model is compared by field, or one secret would mask all of it.
+    A nested model is compared field by field, because one secret field would otherwise mask the whole model.
     """
     old_names = old.field_names(key)
     new_names = new.field_names(key)
@@ -43,7 +43,8 @@ def compare_views(key: str, old: View, new: View, mask: Mask) -> Iterator[Differ
 
     for difference in _compare_values(key, old, new, mask):
         part = key_of_part(difference)
-        # An absent list item has no source. `part` is the key of the whole list, which has one.
+        # An added list item has no old source, and a removed one has no new source. Looking up `part` would wrongly
+        # return the source of the whole list.
         is_in_list = any(isinstance(step, int) for step in difference.path)
         yield replace(
             difference,

@@ -1,4 +1,4 @@
-"""Words the reason of a push, whose stored form can start with a marker."""
+"""Formats the reason of a push. The stored reason can start with a marker, such as `take back push 3`."""
 
 from tars_settings.protocol.legacy.markers import parse_marker
 

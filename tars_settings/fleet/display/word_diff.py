@@ -81,7 +81,8 @@ def _group_nearby(old: str, edits: Sequence[_Edit]) -> list[list[_Edit]]:
 
 def _build_passage(old: str, edits: Sequence[_Edit], *, line: int, previous_end: int, next_start: int) -> Passage:
     """Return nearby edits with their context, which stops at the edits of the neighbouring passages."""
-    before = _context(old[previous_end : edits[0].start][::-1])[::-1]  # Reversed, to get the end of the text.
+    # `_context` returns the start of a text, so reverse the text to get the words just before the first edit.
+    before = _context(old[previous_end : edits[0].start][::-1])[::-1]
     after = _context(old[edits[-1].end : next_start])
     start = edits[0].start - len(before)
     words = []
@@ -108,7 +109,7 @@ def _find_edits(old: str, new: str) -> list[_Edit]:
     matched = set(aligned)
     kept = []
     for i, j in aligned:
-        # A lone space between two changed words would split one changed phrase into pieces.
+        # Treat a single space between two changed words as changed too, so that a rewritten phrase is one edit.
         is_lone_space = before[i] == " " and (i - 1, j - 1) not in matched and (i + 1, j + 1) not in matched
         if not is_lone_space or i == j == 0:
             kept.append((i, j))

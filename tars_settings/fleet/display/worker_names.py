@@ -1,4 +1,4 @@
-"""Names a set of workers as briefly as is true: by the groups that they fill, or else by their number."""
+"""Names a set of workers briefly: by their groups if all members are included, or else by their number."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
@@ -120,7 +120,7 @@ class WorkerNames:
         parts: dict[str, int] = {}
         while remaining and len(parts) < MAX_NAMES:
             counts = Counter({group: len(members & remaining) for group, members in self._members.items()})
-            # Of two groups that have the same workers, the smaller one says more about them.
+            # Pick the group with the most remaining workers. On a tie, pick the smaller group, which is more specific.
             group = min(counts, key=lambda it: (-counts[it], len(self._members[it]), it), default="")
             if not counts[group]:
                 break
