@@ -1,7 +1,7 @@
 """Pushes whose values are in effect again because a later push was rolled back.
 
-The value then belongs to the rollback, and undoing that would bring back the later push. To go further back, an
-operator rolls back the push that the value first came from.
+Suppose that revision 1 sets a value, 2 changes it, and 3 rolls back 2. The value then belongs to revision 3, and
+undoing 3 would bring back the value of 2. To go further back, an operator rolls back revision 1.
 """
 
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,8 @@ Compaction drops superseded pushes, and superseded parts of pushes, up to a jour
 values at a revision are known if one of its journals covers that revision, or if one covers an earlier revision and
 each of the writer's pushes since then is known in full.
 
-When a writer loses grants, another one takes over its pushes (X1), and may compact them at once. A journal from before
-that takeover lacks those pushes too, so it covers nothing.
+When a writer loses grants, another writer takes over its pushes (X1), and may compact them at once. Past journals from
+before that takeover lack those pushes too, so they do not count as covering any revision.
 """
 
 import math
@@ -54,7 +54,9 @@ class _Writer:
         self._ends = list(accumulate((journal.last_epoch for journal in journals), max))
         whole: set[int] = set()
         partial: set[int] = set()
-        for journal in without_repeats(journals[::-1]):  # Each delta stays in the least compacted journal that has it.
+        # `without_repeats` keeps the last copy of each delta. Reverse the order, so that the copy in the least
+        # compacted journal is kept, which is the most likely to be whole.
+        for journal in without_repeats(journals[::-1]):
             for delta in journal.deltas:
                 if delta.epoch > journal.complete_since:
                     whole.add(delta.epoch)

@@ -1,11 +1,12 @@
 """Detection of order inversions, in which an older push overrides a newer one.
 
-PROTOCOL rule W1 normally prevents them, but clocks can be skewed, and earlier versions number pushes with a plain
-counter. Timestamps alone do not prove an inversion: a push that was made with knowledge of another is the later one,
-whatever the clocks said.
+A new push normally gets a higher revision than all earlier ones (PROTOCOL rule W1). But clocks can be skewed, and
+earlier versions number pushes with a plain counter. Timestamps alone do not prove an inversion: a push that was made
+with knowledge of another is the later one, whatever the clocks said.
 
-A push from a fast clock wins unnoticed, because it has the later date. Whoever receives it must exceed its revision, so
-their revisions run ahead too, and can beat a later push by an operator who is cut off. That inversion is reported.
+A push from a host with a fast clock wins unnoticed, because it has the later date. Every operator who receives that
+push must exceed its revision, so their revisions run ahead too. Their pushes can then override a later push by an
+operator who is cut off from them, and that inversion is reported.
 """
 
 import math
@@ -49,8 +50,9 @@ def find_inversions(store: JournalStore, scope: str, now_unix_s: float) -> Itera
             seen = _last_seen_epochs(store.journals(scope))
         if winner.epoch > loser.epoch and _follows(winner.epoch, loser.epoch, seen):
             continue
-        # A push records only the highest epoch that its writer had seen, so the writer may have seen a lower one too.
-        # The timestamps then decide, except for one in the future, which no new push could beat.
+        # If the winner's writer had seen only epochs below the loser's, it did not know the loser. Otherwise it may
+        # have, since a push records only the highest epoch seen. Then trust the timestamps, unless the loser's is in
+        # the future: no new push could clear that warning.
         is_unseen = winner.epoch == loser.epoch or max(seen[winner.epoch]) < loser.epoch
         if is_unseen or not is_in_future(loser.at, now_unix_s):
             yield winner, loser
@@ -62,9 +64,10 @@ def is_in_future(unix_s: float, now_unix_s: float) -> bool:
 
 
 def _find_backdated(assignments: list[Assignment]) -> Iterator[tuple[Assignment, Assignment]]:
-    """Yield each superseded assignment after the last one that supersedes it, if that one has an earlier timestamp."""
+    """Yield `(winner, loser)` where the last assignment that supersedes the loser has an earlier timestamp."""
     last_positions: dict[str, int] = {}
-    for position in reversed(range(len(assignments))):  # In reverse, `last_positions` holds only later assignments.
+    # Go backwards, so that `last_positions` holds only the assignments that come after `loser`.
+    for position in reversed(range(len(assignments))):
         loser = assignments[position]
         superseding = [last_positions[key] for key in keys_above(loser.key) if key in last_positions]
         if superseding:

@@ -16,7 +16,10 @@ FAILED_STATES = ("aborted", "expired")
 
 
 class OpenRollout(Struct, frozen=True):
-    """A rollout whose values are in effect on canary groups. It has ended if its process died while cleaning up."""
+    """A rollout whose values are in effect on canary groups.
+
+    That includes a rollout that has ended, if its process died before it had cancelled all stages.
+    """
 
     rollout: Rollout
     stages: tuple[Stage, ...]
