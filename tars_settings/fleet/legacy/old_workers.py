@@ -55,7 +55,8 @@ class OldVersions:
         if not may_differ(status):
             return []
         scopes = tuple(filter(self._store.journals, worker_scopes))
-        kind = scopes, status.entries  # Most workers of a large fleet are alike.
+        # Cache by what decides the result, because most workers of a large fleet have the same scopes and version.
+        kind = scopes, status.entries
         if kind not in self._keys:
             self._keys[kind] = self._compare(scopes, reads_entries=status.entries)
         return self._keys[kind]
