@@ -4,4 +4,4 @@
 - `observer`: the workers' reports, which `stale_statuses` and `pod_expiry` age.
 """
 
-from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
+from tars_settings.fleet.snapshot.workers import Worker as Worker  # Existing programs import it from here.

@@ -18,7 +18,7 @@ from tars_settings.protocol.signed_lines import SignedLine, join_lines
 TIMEOUT_S = 10.0
 """How long the broker may make no progress."""
 RETRY_DELAYS_S = (0.1, 0.5, 2.0)
-"""The delays after attempts that confirm nothing. Some brokers store a message only after they have forwarded it."""
+"""The delays before retrying a write that confirmed nothing. Some brokers store a message only after forwarding it."""
 
 Messages = Mapping[str, bytes]
 
@@ -53,7 +53,9 @@ def _write(client: OperatorClient, messages: Messages, find_unconfirmed: Callabl
                 if not delays_s:
                     break
                 client.signal.wait(lambda: client.is_closed, delays_s.pop(0))
-                messages = find_unconfirmed(batch)  # Without order across topics, they can arrive after the read.
+                # Check again after the delay: a broker that keeps no order across topics can return the messages after
+                # the read has ended.
+                messages = find_unconfirmed(batch)
     return list(messages)
 
 
@@ -69,7 +71,8 @@ def _find_unretained(client: OperatorClient, cipher: Cipher, batch: Batch) -> Me
         retained_ids = {topic: store.add(topic, retained)}
         has_read_key = cipher.find_read_key(topic, retained) == cipher.read_key_id
         if not has_read_key or lacks_lines(store, topic, retained_ids):
-            lines = store.lines(topic)  # There are none if the writer has been removed meanwhile.
+            # If the writer has been removed meanwhile, the store has no lines, so send the original message again.
+            lines = store.lines(topic)
             unretained[topic] = cipher.encrypt(topic, join_lines(lines)) if lines else sent
     return unretained
 

@@ -33,10 +33,10 @@ MAX_MESSAGES = 50_000
 MAX_PAUSE_S = 2 * MAX_WAIT_S
 """If the client's thread has not run for this long, the process was suspended, and may have missed reports."""
 MAX_DEPARTURE_AGE_S = 24 * 3600
-"""Bounds the memory for pods that come and go. Pushes and rollouts read a departure as soon as it happens."""
+"""How long to remember a departure. Pushes and rollouts read it at once, and short-lived pods would fill the memory."""
 MAX_NAMES = 5
 MAX_RECORDED = 256
-"""Bounds the memory of a recording, since anyone can publish to a topic."""
+"""The most payloads in a `Recording`. Anyone can publish to a topic, so memory would otherwise be unbounded."""
 
 
 class Departure(Struct, frozen=True):
@@ -63,7 +63,7 @@ class Focus(Struct, frozen=True):
     discovers_scopes: bool = True
     """Whether to look for scopes that this host has not cached.
 
-    That downloads the journals of all services, because no MQTT wildcard matches only `service@...`.
+    Looking for them downloads the journals of all services, because no MQTT wildcard matches only `service@...`.
     """
 
     @property
@@ -130,7 +130,7 @@ class Observer(ClientHandler):
         self._last_step_s = client.runtime.clock.monotonic()
         """When the client's thread last ran while connected."""
         self._catch_ups_at_gap = 0
-        """How many catch-ups were complete when this process last may have missed reports."""
+        """How many catch-ups were complete at the last reconnect or suspend, when reports may have been missed."""
         self._schemas: dict[str, bytes] = {}
         self._snapshot = FleetSnapshot(
             Journals(client.peer.store, client.peer.ended, history, self._now), WorkerIndex(self._topics, (), {})
@@ -195,7 +195,7 @@ class Observer(ClientHandler):
             self.client.signal.notify()
 
     def _is_listening(self) -> bool:
-        """Return whether a missing report is the worker's silence, and not an outage or a suspend of this process."""
+        """Return whether this process would have received any report: it is connected, caught up and not suspended."""
         peer = self.client.peer
         if self.client.is_closed or not peer.is_connected or self._was_paused():
             return False
@@ -213,7 +213,7 @@ class Observer(ClientHandler):
     def may_miss_messages(self) -> bool:
         """Return whether the last catch-up may have overtaken messages, on a broker without order across topics.
 
-        The signs are that no status has arrived, or that a discovered scope has no journal.
+        It may have if no status has arrived, or if a discovered scope has no journal.
         """
         with self.client.signal.lock:
             scopes = filter(self.focus.includes, self._found_scopes)
@@ -244,7 +244,8 @@ class Observer(ClientHandler):
         """Follow a larger part of the fleet. It is complete after the next catch-up."""
         with self.client.signal.lock:
             self.focus = focus
-            # `pending_messages` adds them after the new wildcards. An earlier catch-up could end before their messages.
+            # Only queue the scopes: `pending_messages` adds them after the client has subscribed to the new wildcards.
+            # Adding them here would start a catch-up that could end before the wildcards' messages arrive.
             self._new_scopes |= set(filter(focus.includes, self._found_scopes.union(cached_scopes))) - self.store.scopes
 
     def departures(self, since_s: float) -> list[Departure]:
@@ -267,12 +268,12 @@ class Observer(ClientHandler):
 
     @property
     def next_timer_s(self) -> float:
-        """When a status may become stale or expire. No message announces that to those who wait for a change."""
+        """When a status next may become stale or expire. No message arrives then, so a timer must wake waiters."""
         with self.client.signal.lock:
             return min(self._ages.next_expiry_s, self._pod_expiry.next_s) if self._is_listening() else math.inf
 
     def subscriptions(self) -> Collection[str]:
-        """Return the wildcard topics that discover services and scopes, in the order of R8.
+        """Return the wildcard topics that discover services and scopes. Schemas come first, as rule R8 requires.
 
         The peer then subscribes to each journal by its exact topic.
         """
@@ -291,7 +292,9 @@ class Observer(ClientHandler):
             self._last_step_s = self.client.runtime.clock.monotonic()
             with self.client.signal.lock:
                 self._pod_expiry.on_connected(self._last_step_s)
-        if isinstance(event, ScopesAdded):  # The catch-up may replace them with journals that lack their pushes.
+        if isinstance(event, ScopesAdded):
+            # Show the archive the cached journals of the new scopes now. The catch-up may replace them with newer
+            # journals that no longer have their pushes.
             self.update_settings()
         if isinstance(event, Received | Written):
             for recording in (it for it in self.recordings if it.topic == event.topic):
@@ -304,7 +307,8 @@ class Observer(ClientHandler):
         """Record a query response, a status, a schema, or the existence of a scope."""
         topic, content = message.topic, self._cipher.decrypt(message.topic, message.payload)
         if journal := self._topics.parse_journal(topic):
-            if content:  # An unauthorized client can publish to any topic.
+            # Ignore a message that does not decrypt, or a client without the fleet key could invent scopes.
+            if content:
                 with self.client.signal.lock:
                     self._found_scopes.add(journal.scope)
                     if self.focus.includes(journal.scope):
@@ -346,7 +350,8 @@ class Observer(ClientHandler):
             elif before_silence and current.is_silent and current.status.run == before_silence.status.run:
                 self._aged[topic] = before_silence
 
-            # Silence is no departure, so the will or restart that follows it is one.
+            # A worker whose status went stale is shown as offline, but has no departure yet. Compare with its status
+            # from before that, so that a later last will or restart still counts as a departure.
             departure = _find_departure(before_silence or previous, status)
             if departure:
                 self._add_departure(replace(departure, is_host_online=self._has_sibling(topic, departure.worker)))
@@ -377,7 +382,7 @@ class Observer(ClientHandler):
         place = self._topics.parse_status(topic)
         if place and status:
             service, process = place
-            # Older versions do not report their read keys.
+            # Older workers do not report their read keys, so assume the key that encrypted this status.
             read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)
             self._add_worker(message, Worker(service, process, replace(status, read_keys=read_keys)), previous)
         elif topic == self._topics.schema(self._topics.service(topic), hash_schema(content)):
@@ -389,7 +394,8 @@ class Observer(ClientHandler):
         self._hosts.setdefault((worker.service, worker.instance), set()).add(topic)
         if is_pod(worker):
             self._pod_expiry.record(topic, now.s, message.expiry_s)
-        # A bridge forwards stored statuses like live ones, so only a change shows that a status was written just now.
+        # Measure the clock skew only from a status that was written just now. A bridge between brokers forwards old
+        # statuses without the retain flag too, so the timestamp must also be new.
         is_changed = previous is not None and at != previous.status.at and not self._ages.is_repeat(topic, at)
         if at and is_changed and not message.retained:
             self._clock_skews_s[worker.name] = at - now.unix_s
@@ -409,7 +415,8 @@ class Observer(ClientHandler):
 
     def save(self) -> None:
         """Write the archive to disk."""
-        self.update_settings()  # The broker may have confirmed one of our pushes since the last update.
+        # Update the archive first, because the broker may have confirmed one of this host's pushes meanwhile.
+        self.update_settings()
         self._history.log.save()
 
     def pending_messages(self) -> Iterable[Publish]:
@@ -421,7 +428,8 @@ class Observer(ClientHandler):
                 self._catch_ups_at_gap = self.client.peer.completed_catch_ups
             self._last_step_s = self.client.runtime.clock.monotonic()
             self._expire_statuses()
-        if was_paused:  # The connection may be dead, or hold reports that have not been read yet.
+        if was_paused:
+            # This process was suspended, so catch up: the connection may be dead, or hold unread reports.
             self.client.send(CatchUpRequested(()))
         if scopes:
             self.client.add_scopes(scopes)

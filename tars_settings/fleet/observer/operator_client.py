@@ -45,9 +45,13 @@ from tars_settings.storage.replica import Replica
 from tars_settings.text import plural
 
 SHORT_READS_TO_FAIL = 2
-"""A broker that has lost the trust document sends no marker either, but the first catch-up repairs that."""
+"""How many reads in a row must lack their marker (R8) before `problems` reports dropped messages.
+
+One is not enough: a broker that has lost the trust document sends no marker either, until the first catch-up repairs
+it.
+"""
 LISTING_ATTEMPTS = 3
-"""The listing of the scopes starts over after a reconnect, or if the broker turns out to be late."""
+"""How often to try listing the scopes. It starts over after a reconnect, or if the broker proves to be late."""
 
 
 class Batch:
@@ -91,7 +95,7 @@ class _WildcardsRequested(Event, frozen=True):
 
 
 class _MarkerRequested(Event, frozen=True):
-    """The client must subscribe to the marker's filter alone."""
+    """The client must request the marker alone: a copy of the trust document, by a wildcard subscription (R10)."""
 
 
 class _ReadProgress(NamedTuple):
@@ -118,7 +122,7 @@ class OperatorClient(Client):
         super().__init__(address, name, fleet_key, topics, scopes, replica, runtime)
         self._wildcards = WildcardReads(topics)
         self._next_reread_s = 0.0
-        """When to repeat a short read unasked, on the runtime's monotonic clock."""
+        """When to repeat an incomplete wildcard read in the background, on the runtime's monotonic clock."""
         self._catch_ups_at_listing: int | None = None
         """How many catch-ups were complete when `finish_reading` last returned."""
         self._is_marker_due = False
@@ -130,7 +134,7 @@ class OperatorClient(Client):
 
     @property
     def is_read_incomplete(self) -> bool:
-        """Whether the last catch-up was truncated, or the wildcards lack their marker (R4, R8)."""
+        """Whether the last catch-up was truncated (R4), or the marker that ends a wildcard read is missing (R8)."""
         return self.peer.is_truncated or self._count_short_reads() > 0
 
     @property
@@ -149,7 +153,10 @@ class OperatorClient(Client):
             raise ConfigurationError(problem)
 
     def _count_short_reads(self) -> int:
-        """Return how many reads in a row have lacked a marker, or 0 while the broker has none to send."""
+        """Return how many wildcard reads in a row have lacked their end marker, a copy of the trust document.
+
+        Returns 0 while the broker has no trust document, because it cannot send a marker then.
+        """
         with self.signal.lock:
             peer = self.peer
             has_caught_up = peer.is_connected and not peer.is_catching_up
@@ -175,7 +182,8 @@ class OperatorClient(Client):
             if not (self.tolerates_drops and self._wildcards.suspects_full_queue):
                 raise
             self.report_dropped_messages()
-            self._read(timeout_s, (), max_duration_s, is_retried=is_retried)  # Now without the wildcards.
+            # Read again. The client now skips the wildcards, whose messages overfilled the broker's queue.
+            self._read(timeout_s, (), max_duration_s, is_retried=is_retried)
         if self._count_short_reads():
             self.report_dropped_messages()
         return time.monotonic() - start_s
@@ -192,7 +200,8 @@ class OperatorClient(Client):
         """Block until the broker has resent the messages of some of the handler's wildcards. Raises BrokerError."""
         with self.signal.lock:
             self.send(_WildcardsRequested(tuple(wildcards)))
-            # Without the journals' exact topics, which would share the broker's queue with the wildcards.
+            # Of the exact topics, read only the trust document. The journals would compete with the wildcards' messages
+            # for room in the broker's queue.
             self._read(timeout_s, (self.peer.store.topics.trust,), MAX_DURATION_S, is_retried=True, quiet_s=quiet_s)
             if self._count_short_reads():
                 self.catch_up(timeout_s)
@@ -223,11 +232,13 @@ class OperatorClient(Client):
         transport, topics = self.transport, self.peer.store.topics
         self.read_again([topics.journal("+", "+")], timeout_s, LONG_QUIET_S if self.is_broker_late else 0)
         has_waited = self.peer.last_quiet_s >= LONG_QUIET_S
-        # On some brokers, such as RabbitMQ, no wildcard returns anything.
+        # Expect the marker only if wildcards have returned something. On some brokers, such as RabbitMQ, a wildcard
+        # subscription never returns retained messages.
         expects_marker = self._wildcards.found_count > 0 and self.peer.is_stored(topics.trust)
         if expects_marker and not self._read_marker(timeout_s) and self.transport is transport:
             raise BrokerError(DROPPED_MESSAGES)
-        self._complete_read(timeout_s)  # The wildcard may have found new scopes.
+        # Finish reading the journals of any new scopes that the wildcard has found.
+        self._complete_read(timeout_s)
         return self.transport is transport and (has_waited or not self.is_broker_late)
 
     def _read_marker(self, timeout_s: float) -> bool:
@@ -239,7 +250,8 @@ class OperatorClient(Client):
     def wait_until_stored(self, topics: Collection[str], timeout_s: float) -> bool:
         """Block until a catch-up finds these topics retained, and return False on a timeout. Raises BrokerError.
 
-        `Peer.is_stored` is not enough after a repair or a new trust document, where it accepts a live message (W5).
+        `Peer.is_stored` is not enough after a repair or a new trust document: it then accepts a message that the broker
+        has forwarded, but may not have retained (W5).
         """
 
         def seem_stored() -> bool:
@@ -249,7 +261,9 @@ class OperatorClient(Client):
         end_s = time.monotonic() + timeout_s
         while self.signal.wait(seem_stored, end_s - time.monotonic()):
             with self.signal.lock:
-                self.catch_up(timeout_s)  # A partial one can end with the live message of a repair.
+                # Catch up on all topics. A catch-up on only *topics* could end with a repair that the broker has
+                # forwarded, but not retained.
+                self.catch_up(timeout_s)
                 if seem_stored():
                     return True
         return False
@@ -260,7 +274,9 @@ class OperatorClient(Client):
         start_s = time.monotonic()
         retry_s = timeout_s if self.runtime.retry_s is None else self.runtime.retry_s
         retry_until_s = start_s + min(retry_s, max_duration_s)
-        offset_s = start_s - self.runtime.clock.monotonic()  # Converts the peer's clock to real time.
+        # The peer's times are on the runtime's clock, which tests replace. Adding this offset converts them to
+        # `time.monotonic()`.
+        offset_s = start_s - self.runtime.clock.monotonic()
         with self.signal.lock:
             completed_before = self.peer.completed_catch_ups
             self.skip_backoff()
@@ -336,7 +352,8 @@ class OperatorClient(Client):
 
     def write(self, topic: str, lines: Sequence[SignedLine]) -> None:
         """Publish a topic's lines after this process has signed one, and read them back to confirm (W5)."""
-        is_trust = topic == self.peer.store.topics.trust  # A new trust document forces a full catch-up (R5).
+        # After a new trust document, read all topics (R5). Otherwise, read back only the written topic.
+        is_trust = topic == self.peer.store.topics.trust
         self.send(Written(topic, tuple(lines)), CatchUpRequested(() if is_trust else (topic,)))
 
     @contextmanager
@@ -402,11 +419,12 @@ class OperatorClient(Client):
         """
         self.send(TakenBack(topic, payload))
         with suppress(BrokerError):
-            # Once this returns, the thread can no longer store the reverted message.
+            # Wait for the client's thread to handle the event. Otherwise that thread could still save the reverted
+            # message to the replica, over the payload that is saved below.
             self.catch_up(CONNECT_TIMEOUT_S, is_retried=False)
         self.replica.save({topic: payload})
 
-    # Called on the client's thread
+    # The following methods run on the client's own thread.
 
     def _handle(self, event: Event) -> None:
         self._before_peer(event)
@@ -422,7 +440,8 @@ class OperatorClient(Client):
     def _before_peer(self, event: Event) -> None:
         match event:
             case CatchUpRequested() if self._subscriptions:
-                # Wildcards first, so that the catch-up outlasts their read.
+                # Subscribe to the wildcards before the peer starts its catch-up, so that the catch-up ends only after
+                # their messages have arrived.
                 self._subscribe_wildcards(self._subscriptions, may_repeat=True)
             case _WildcardsRequested(wildcards) if self._subscriptions:
                 self._subscriptions.forget(wildcards)
@@ -439,7 +458,10 @@ class OperatorClient(Client):
                 self._is_marker_due = False
 
     def _hide_echo(self, event: Event) -> Event:
-        """Keep the echoes of a batch from the peer, which would take them as stored (W5). The caller holds the lock."""
+        """Hide the echo of a batch's message from the peer, which would take it as proof of storage (W5).
+
+        The caller holds the lock.
+        """
         if not (isinstance(event, Received) and self.peer.store.replicates(event.topic)):
             return event
         return OtherReceived(retained=False) if any(batch.is_echo(event) for batch in self._batches) else event
@@ -450,9 +472,13 @@ class OperatorClient(Client):
                 self._handler.receive(message)
             case Flush() if self._subscriptions:
                 for topic in filter(self._may_subscribe, self._handler.optional_topics()):
-                    self._subscriptions.connection.subscribe([topic])  # It has no retained message.
+                    # Any subscription makes mosquitto send the retained messages that it is holding back. This topic
+                    # has no retained message of its own, so nothing extra arrives.
+                    self._subscriptions.connection.subscribe([topic])
             case Reconnect(cause):
-                with self.signal.lock:  # A waiting caller would give up between the two.
+                # Hold the lock until `skip_backoff` has cleared `connect_problem`. A caller in `catch_up` that saw the
+                # problem in between would give up.
+                with self.signal.lock:
                     super()._handle(cause)
                     self.skip_backoff()
             case Event():
@@ -467,7 +493,7 @@ class OperatorClient(Client):
             self.send(CatchUpRequested(()))
 
     def _subscribe_wildcards(self, subscriptions: Subscriptions, *, may_repeat: bool) -> None:
-        """Subscribe to the handler's new wildcards, or after a short read to all of them."""
+        """Subscribe to the handler's new wildcards, or to all of them if the last wildcard read was incomplete."""
         reads, wanted = self._wildcards, self._handler.subscriptions()
         wildcards = subscriptions.take_new(wanted)
         if reads.short_reads and (wildcards or (may_repeat and not reads.is_reading)):

@@ -3,7 +3,7 @@
 import math
 
 RETURN_WAIT_S = 20.0
-"""How long after a reconnect a pod stays listed without a new status. After an outage, it must reconnect too."""
+"""How long after a reconnect a pod stays listed without a new status. After an outage, the pod must reconnect too."""
 
 
 class PodExpiry:

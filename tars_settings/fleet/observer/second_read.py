@@ -12,9 +12,9 @@ MAX_UNREPLICATED = 10
 
 
 def has_dropped_schemas(observer: Observer) -> bool:
-    """Return whether the first read has lost its head, which is the schemas. Raises BrokerError.
+    """Return whether the broker dropped the start of the first read, which holds the schemas. Raises BrokerError.
 
-    Blocks only if that is likely.
+    Blocks to read the schemas again, but only if such a loss is likely.
     """
     client = observer.client
     if not (client.is_broker_late and client.is_read_large and observer.lacks_all_schemas()):
@@ -33,6 +33,7 @@ def has_dropped_statuses(observer: Observer) -> bool:
         transport, first = client.transport, observer.status_topics
         arrivals = observer.read_again(observer.subscriptions(), TIMEOUT_S)
         second = observer.status_topics & arrivals.retained
-        if client.transport is not transport:  # Workers may have come and gone unseen.
+        if client.transport is not transport:
+            # The client has reconnected, so workers may have come and gone unseen, and the reads may rightly differ.
             return False
     return len((first ^ second) - arrivals.live) > MAX_UNREPLICATED

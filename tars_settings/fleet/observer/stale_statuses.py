@@ -40,11 +40,13 @@ class StatusAges:
 
     def record(self, topic: str, at: int, now: Now, skew_s: float) -> bool:
         """Watch the status of an online worker whose clock is *skew_s* ahead. Return whether it is already stale."""
-        # A clock that ran ahead may have been corrected since, and its statuses would then look too old.
+        # Allow only for a worker's clock that lags. A clock that ran ahead may have been corrected since, and allowing
+        # for that skew would make new statuses look too old.
         lag_s = max(0.0, -skew_s)
         written_s = now.s - max(0.0, now.unix_s - at - lag_s)
         recent = self._written_s.setdefault(topic, {})
-        # The earlier estimate can be the later time: the monotonic clock may stop while this host is suspended.
+        # For a repeated status, keep whichever estimate makes it older. That can be the new estimate, because the
+        # monotonic clock may stop while this host is suspended.
         written_s = min(written_s, recent.pop(at, math.inf))
         recent[at] = written_s
         if len(recent) > MAX_REMEMBERED:
