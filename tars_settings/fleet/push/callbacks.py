@@ -1,4 +1,4 @@
-"""What has become of the `on_change` callbacks that a push has triggered (H2).
+"""What has become of the `on_change` callbacks that a push has triggered (PROTOCOL rule H2).
 
 A callback has succeeded, has failed, or has not finished as far as we know. Only a reported failure fails the push.
 """
@@ -21,7 +21,7 @@ class Calls(NamedTuple):
     failed: tuple[WorkerKey, ...]
     running: tuple[WorkerKey, ...]
     interrupted: tuple[WorkerKey, ...]
-    """Those whose process went offline before they ended, unless it has reported a crash or was recycled."""
+    """Calls whose process went offline before they ended. Omits processes that reported a crash or were recycled."""
 
 
 def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: Iterable[Departure]) -> Calls:
@@ -40,16 +40,22 @@ def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: It
     for worker in workers:
         if worker.is_online:
             online_names.add(worker.name)
-            gone.pop((worker.name, worker.status.run), None)  # It has reconnected, and reports for itself again.
+            # If this process left and has reconnected, its current status replaces the one with which it left.
+            gone.pop((worker.name, worker.status.run), None)
             failed += select(worker, worker.status.failed)
             running += select(worker, worker.status.running)
     for departure in gone.values():
         if departure.crash:
-            continue  # The result lists a crash as a failure of its own.
-        is_recycled = departure.is_clean and departure.is_host_online  # The rest of its pool makes the same call.
+            # `add_acknowledgements` already lists the crash as a failure, so skip the calls of this process.
+            continue
+        # When a pool recycles a process, its unfinished callback does not count as interrupted: the other processes of
+        # the pool run the same callback, and report on it.
+        is_recycled = departure.is_clean and departure.is_host_online
         if not is_recycled:
             interrupted += select(departure.worker, departure.worker.status.running)
-        if departure.worker.name not in online_names:  # Otherwise a restart may have repaired the failure.
+        # If a new process is online under the same name, ignore the old one's failures: the restart may have fixed
+        # them.
+        if departure.worker.name not in online_names:
             failed += select(departure.worker, departure.worker.status.failed)
     return Calls(_sort(failed), _sort(running), _sort(interrupted))
 
@@ -67,7 +73,8 @@ def update_calls(result: PushResult, latest: PushResult) -> PushResult:
     loading = {call.worker for call in result.running}
     failed = tuple(failure for failure in latest.failed if failure.worker in loading)
     failed_names = {failure.worker for failure in failed}
-    # A worker whose status is stale or older than the push has not said how its callback ended.
+    # A worker whose status is stale or older than the push has not said how its callback ended, so that callback stays
+    # in `running`.
     unheard = {*latest.waiting, *latest.offline} - {call.worker for call in latest._interrupted} - failed_names
     return replace(
         result,

@@ -88,9 +88,12 @@ def find_rivals(
     """
     journals = store.journals(scope)
     if not is_conditional and _is_latest(push, writer_id, (*journals, *received)):
-        return NO_RIVALS  # The usual case. The caller holds a lock that publishing needs.
+        # Usually no other push is as new as this one. Return early, because the caller holds a lock that publishing
+        # needs, and the search below would hold it for longer.
+        return NO_RIVALS
 
-    # The push needs a place in the order even if the store has already discarded it.
+    # The store may already have discarded our push in favour of a later one. Add a stand-in journal for it, so that its
+    # position among the other pushes can still be computed.
     received = [Journal(SignedLine("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own_position = (push.epoch, writer_id, Twins(journals, received).number(writer_id, push))
     earlier = []
@@ -109,7 +112,8 @@ def find_rivals(
         replaced = _find_replacing(push, later, unaware=())
         return Rivals(replaced=replaced, overwritten=(), conflicts=_writers(concurrent))
 
-    # A compare-and-swap also conflicts across epochs, wherever one push was made without knowing the other.
+    # A compare-and-swap also conflicts with pushes at other epochs: earlier ones that our writer had not seen
+    # (`missed`), and later ones whose writers had not seen ours (`unaware`).
     missed = _unknown_among(effective(earlier), known_identities)
     unaware = _unknown_among(_made_without_seeing(push, later, (*journals, *received)), known_identities)
     return Rivals(
@@ -136,7 +140,10 @@ def _made_without_seeing(push: Delta, later: Iterable[Assignment], journals: Ite
 def _find_replacing(
     push: Delta, later: Iterable[Assignment], *, unaware: Collection[Assignment]
 ) -> tuple[Assignment, ...]:
-    """Return the *later* assignments that replace a whole value of a push. For an *unaware* one, a part is enough."""
+    """Return the *later* assignments that replace a whole value of a push.
+
+    An assignment in *unaware* was made without seeing the push, so it counts even if it replaces only part of a value.
+    """
     keys = KeySet(push.keys)
     replacing = []
     for assignment in later:
@@ -153,7 +160,8 @@ def _find_overwritten(push: Delta, missed: Iterable[Assignment]) -> tuple[Assign
     for assignment in missed:
         if not keys.overlaps(assignment.key):
             continue
-        # With a nonce, an equal value is a conflict too: both writers may have incremented a counter.
+        # A push with `expect_epoch` has a nonce. For such a push, an equal value is a conflict too: if two writers both
+        # increment a counter from 1 to 2, one increment is lost.
         if push.nonce or not _is_same(assignment, push):
             overwritten.append(assignment)
     return tuple(overwritten)
@@ -169,7 +177,10 @@ def _is_latest(push: Delta, writer_id: str, journals: Iterable[Journal]) -> bool
 
 
 def _identity(value: Assignment) -> tuple[object, ...]:
-    """Return what identifies an assignment across reads. Its `twin` changes when a twin arrives."""
+    """Return what identifies an assignment across reads.
+
+    `twin` is left out, because that number can change when another push with the same writer and epoch arrives.
+    """
     return value.epoch, value.writer_id, value.at, value.by, value.key, value.is_unset, repr(value.value)
 
 

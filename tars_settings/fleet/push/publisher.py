@@ -31,7 +31,10 @@ LATE_FACTOR = 10
 """How long to wait for a late retained message, as a multiple of the catch-up's duration."""
 MAX_LATE_S = 2.0
 MAX_UNKNOWN_LATE_S = 0.75
-"""The limit for a journal that may not exist at all. It counts from the end of the session's first read."""
+"""The longest wait for this writer's journal if none is known, so that it may not exist at all.
+
+The time counts from the end of the session's first read.
+"""
 MAX_RECENT = 16
 NONCE_BYTES = 6
 
@@ -103,7 +106,8 @@ class Publisher:
         with exclusive(self._lock_path, TIMEOUT_S):
             self._read_earlier_pushes(scope, signer.key_id)
             recording = Recording(self._observer.store.topics.journal(scope, signer.key_id))
-            # The checks and the epoch use one view. Whatever arrives after it counts as concurrent.
+            # Take one snapshot for both the conflict checks and the new epoch. Start recording under the same lock, so
+            # that any push which the snapshot lacks is noticed as concurrent.
             with self._client.signal.lock:
                 self._observer.recordings.add(recording)
                 pushes = self._observer.snapshot().pushes
@@ -112,9 +116,12 @@ class Publisher:
             store = pushes.store
             journals, topics = store.journals(scope), store.topics
             repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
-            if not journals:  # A broker that lost the trust document may have lost this scope too.
+            # A scope without journals looks new. But if the broker had lost the trust document, it may have lost this
+            # scope's journals too, so treat the scope as repaired.
+            if not journals:
                 repaired |= self._repaired_topics & {topics.trust}
-            # After a loss on the broker, the latest push that this host knows may not be the latest one.
+            # If the broker had lost messages, never skip the push as a duplicate: workers may hold a later push that
+            # this host has not seen.
             last = None if repaired else _find_duplicate(store, scope, signer.key_id, delta)
             if last and not self._observer.snapshot().is_worth_repeating(scope, last):
                 return PendingPush(self._observer, signer, scope, last), True
@@ -129,7 +136,9 @@ class Publisher:
             delta = replace(delta, order=next_order(store, scope, delta.pushed_at))
             push = PendingPush(self._observer, signer, scope, delta)
             self.recent = dict([*self.recent.items(), ((scope, delta.epoch), push)][-MAX_RECENT:])
-            on_progress(PushResult(scope, delta.epoch, is_stored=False))  # From here on, the push may take effect.
+            # Tell the caller the revision before publishing: from here on, the push may take effect even if this call
+            # is interrupted.
+            on_progress(PushResult(scope, delta.epoch, is_stored=False))
             is_conditional = expect_epoch is not None or seen_epoch is not None
             push.publish(store.assignments([scope]), recording, is_conditional=is_conditional)
             return push, False
@@ -162,7 +171,8 @@ def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta
 
     Without this check, a rollback after running a command twice would change nothing.
     """
-    if push.for_s > CANCEL_TTL_S:  # Repeating a temporary push restarts its TTL.
+    # A temporary push is never a duplicate, because repeating it restarts its TTL.
+    if push.for_s > CANCEL_TTL_S:
         return None
     last = None
     last_writer_id = ""

@@ -1,4 +1,4 @@
-"""What the final result of a push adds about overrides: unreported ones, cancelled ones, and local values."""
+"""Completes a push's result with overrides that no worker reports, cancelled temporary values and local values."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
@@ -40,7 +40,8 @@ def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assign
     for assignment in earlier:
         if not assignment.for_s or not _is_covered(assignment, pushed_keys):
             continue
-        # A permanent push or a cancellation is meant to end the temporary values at its keys. A rollback is not.
+        # List only the temporary values that the operator may not expect to end. A permanent push or a cancellation is
+        # meant to end those at the keys that the operator named, but a rollback is not.
         is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested_keys)
         if restores_values or not is_intended:
             ended.append(assignment)
@@ -116,7 +117,8 @@ def _with_values(result: PushResult, snapshot: FleetSnapshot, ask: Ask) -> tuple
         own_keys[it] = snapshot.worker_views.of(worker).own_name(it.key) if worker else it.key
     try:
         answers = ask(workers.values(), set(own_keys.values()))
-    except TarsSettingsError:  # The push is already published, so its result must reach the caller.
+    except TarsSettingsError:
+        # The push is already published, so a failed query must not keep its result from the caller.
         return result.hidden
     texts = {}
     for name, answer in answers.items():

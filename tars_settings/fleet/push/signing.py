@@ -14,7 +14,7 @@ from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover
 
 
 class JournalDrafts:
-    """Journals that are signed, but not published. They all build on the fleet as it was at construction."""
+    """Journals that are signed, but not published. All build on the snapshot taken when this object was created."""
 
     def __init__(self, observer: Observer) -> None:
         self._client = observer.client
