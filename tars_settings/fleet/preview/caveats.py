@@ -1,4 +1,4 @@
-"""Words the impact of a push, for both the terminal and the web UI."""
+"""The text that describes the impact of a push, for both the terminal and the web UI."""
 
 from functools import partial
 

@@ -18,7 +18,10 @@ from tars_settings.protocol.names import ALL
 from tars_settings.protocol.worker_name import WorkerName
 
 MAX_OVERRIDING_SCOPES = 3
-"""If more scopes than this override a key, those of single workers share one `Caveat`, or else all do."""
+"""How many overriding scopes of one key get a `Caveat` each.
+
+If there are more, the scopes of single workers share one caveat. If too many still remain, all scopes share one.
+"""
 
 
 class Caveat(Struct, frozen=True, omit_defaults=True):
@@ -50,7 +53,10 @@ class Caveat(Struct, frozen=True, omit_defaults=True):
     value: Any = UNSET
     """The masked value that they have from the scope in `source`, if they are known to hold one such value."""
     is_uncertain: bool = False
-    """For `restart`: one is already pending, and the push ends it if it restores the value that they started with."""
+    """For `restart`: whether a restart is already pending, and the push may make it unnecessary.
+
+    That happens if the push restores the value that the workers started with, which they do not report.
+    """
 
 
 class Impact(Struct, frozen=True):
@@ -109,7 +115,10 @@ def _without_copies(causes: list[Cause], view: WorkerView, copies: Mapping[str, 
 
 
 def _without_foreign_keys(causes: list[Cause], view: WorkerView, keys: set[str], outcome: Outcome) -> list[Cause]:
-    """Judge a worker that defines some keys of a push to `_all` without the keys that only other services define."""
+    """For a push to `_all`, drop each "unknown" cause whose key only other services define.
+
+    A worker that defines none of the pushed keys keeps all its causes.
+    """
     if not any(map(view.application.own_names, keys)):
         return causes
     service = outcome.before.application_of(view.service)

@@ -46,7 +46,10 @@ class Views(NamedTuple):
     before: WorkerView
     after: WorkerView
     contested: WorkerView
-    """Like `after`, with a cancellation treated as an unset. It has no effect wherever an unset would have none."""
+    """Like `after`, but with each cancellation of a temporary value treated as an unset.
+
+    This view shows where a cancellation is overridden: a scope that would override the unset overrides it too.
+    """
 
 
 class _LocalValue(NamedTuple):
@@ -88,7 +91,7 @@ class Prediction:
         for key in known:
             causes += self._find_local_causes(key)
 
-        # A key that does not get the new value needs no further reason.
+        # If a cause already says that a key does not get the new value, report no rejection or deviation for that key.
         explained = KeySet([*map(view.own_name, unknown), *self._names_with(KEEPING_KINDS, causes)])
         for key in known:
             causes += self._find_rejections(key, explained)
@@ -112,7 +115,8 @@ class Prediction:
         """Yield the scopes that override the pushed keys."""
         view = self._contested
         accepted = view.infer_shadows(self._scope, keys, view.accepted_index)
-        # A worker validates its rejected changes again with each push. They can add an override or remove one.
+        # With each push, a worker retries the changes that it has rejected. If they become valid, they can add or
+        # remove an override, so find the overrides both without those changes and with them.
         retried = view.infer_shadows(self._scope, keys, view.pushed_index) if view.has_rejections else accepted
         for key in keys:
             yield from self._describe_override(key, accepted.get(key, []), retried.get(key, []))
@@ -133,7 +137,10 @@ class Prediction:
             yield Cause("stronger", key, source, self._kept_value(self._contested.own_name(key), source))
 
     def _find_kept_entries(self, key: str) -> list[Assignment]:
-        """Return the entries that override an unset. Empty if they contain a secret, which a name can be too."""
+        """Return the dict entries that scopes with higher precedence keep in place although *key* is unset.
+
+        Empty if any part of them is secret, because the name of an entry can be secret too.
+        """
         entries = self._after.find_kept_entries(self._scope, key)
         value = look_up(merge(entries), key)
         return entries if entries and self._outcome.mask(key, value) == value else []
@@ -141,7 +148,8 @@ class Prediction:
     def _kept_value(self, key: str, source: str) -> str:
         """Return the value of an overriding scope, if the workers hold it both before and after the push.
 
-        The same operation can change that scope too, and a dict is only a part of what workers merge.
+        Otherwise, return an empty string. The value can differ because the same operation may change that scope too.
+        A dict is never returned, because workers merge it with the entries of other scopes.
         """
         old = self._before.accepted_index(key).in_scopes(source).value_at(key)
         new = self._after.accepted_index(key).in_scopes(source).value_at(key)
@@ -159,7 +167,8 @@ class Prediction:
         return bool(holdings) and all(map(self._is_confirmed, holdings))
 
     def _is_confirmed(self, holding: Holding) -> bool:
-        if holding.key not in self._confirmed:  # All entries of a dict belong to one setting.
+        # Cache the answer by setting, because a push can have many entries of the same dict.
+        if holding.key not in self._confirmed:
             self._confirmed[holding.key] = not (holding.obstacle or holding.setting.info.local)
         return self._confirmed[holding.key]
 
@@ -182,7 +191,8 @@ class Prediction:
         causes += self._find_replaced(leaves)
         hidden = KeySet(cause.key for cause in causes if cause.kind == "hidden")
         for cause in causes:
-            if cause.kind == "local" and self._before.overriding_source(cause.key):  # It applied before, too.
+            # This local value takes precedence over pushes, so the worker already uses it and needs no restart.
+            if cause.kind == "local" and self._before.overriding_source(cause.key):
                 hidden.add(cause.key)
         for setting in _restart_only(self._schemas, name):
             if not hidden.overlaps(setting):
@@ -209,7 +219,8 @@ class Prediction:
         is_hidden = is_hidden_now or any(part.local for part in parts)
         if is_hidden:
             yield Cause("hidden", key, local.source if local else "")
-        # A whole dict also changes the entries that it omits, and the workers may set those too.
+        # Pushing a whole dict also changes the entries that it omits, and the worker may set those locally. So a key
+        # inside a pushed dict gets `merged` even if it is already reported as `hidden`.
         if local and (is_in_object or not is_hidden):
             yield Cause("merged", local.key, local.source)
 
@@ -273,7 +284,8 @@ class Prediction:
         is_changed = old is not new and (new is UNSET or not is_same(old, new))
         is_pending = any(overlap(key, other) for other in self._before.restart_keys)
         if is_changed or is_pending:
-            # Workers do not report the value that they started with, and a change may return to it.
+            # If a restart is already pending, this change may restore the value that the worker started with, and so
+            # make the restart unnecessary. Workers do not report that value, so the outcome is uncertain.
             yield Cause("restart", key, is_uncertain=is_changed and is_pending)
 
 
@@ -296,7 +308,8 @@ def _restart_only(schemas: Sequence[Schema], key: str) -> list[str]:
         fields.update(model.settings(f"{key}."))
     if fields:
         return [name for name, part in fields.items() if part.restart and not part.has_fields]
-    for upper in keys_above(key):  # A dict entry has the flag of the field that contains it.
+    # A dict entry has no `restart` flag of its own, so use that of the nearest declared field around it.
+    for upper in keys_above(key):
         if _is_field(schemas, upper):
             is_restart_only = any(part.restart for part in _find(schemas, upper))
             return [key] if is_restart_only else []

@@ -41,7 +41,8 @@ def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, after: FleetSnapsho
     """
     outcome = _find_outcome(snapshot, after or with_plans(snapshot, [plan]), plan)
     impact = find_impact(outcome, _list_assignments(snapshot, plan))
-    if plan.objections:  # No worker is known to accept the values.
+    # The values have failed validation, so count no worker as getting the change.
+    if plan.objections:
         impact = replace(impact, online=0, offline=0)
     unchanged = tuple(key for key, differences in outcome.differences.items() if not differences)
     return Preview(plan.scope, _list_differences(outcome), unchanged, impact)
@@ -63,7 +64,10 @@ def _list_differences(outcome: Outcome) -> tuple[Difference, ...]:
 
 
 def with_plans(snapshot: FleetSnapshot, plans: Iterable[PlannedPush]) -> FleetSnapshot:
-    """Return the snapshot as if plans were published. Mask their values with it, because it has their secrets."""
+    """Return the snapshot as if the *plans* were published.
+
+    Use the result to mask the planned values: only it knows which keys the plans mark as secret.
+    """
     planned = chain.from_iterable(_list_assignments(snapshot, plan) for plan in plans)
     return FleetSnapshot(snapshot.pushes.with_planned(planned), snapshot.reports)
 
@@ -71,7 +75,8 @@ def with_plans(snapshot: FleetSnapshot, plans: Iterable[PlannedPush]) -> FleetSn
 def _list_assignments(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Assignment]:
     """Return the assignments that workers would read from a push."""
     scope, delta = plan.scope, plan.delta
-    # The snapshot masks the secrets that it knows more precisely: only the secret field of a nested model.
+    # Mark only the secrets that the snapshot does not know yet. A mark masks the whole value, whereas the snapshot can
+    # mask just the secret field of a nested model.
     new_secrets = KeySet(set(delta.secret) - snapshot.secret_keys(scope, delta.secret))
     return [
         Assignment(

@@ -42,8 +42,9 @@ class ScopeValues:
         for key in sorted(self._settings):
             self._add_setting(known, self._settings[key])
 
-        # Pushed values that fit no setting, such as null in place of a nested model, are changes too.
-        # The setting of one class already has its value, which a push to the shared name may have replaced.
+        # Add the pushed values that fit no setting, such as null in place of a nested model, so that the diff shows
+        # them. Skip one class's own name for a shared field: `known` already has its value, which a later push to the
+        # shared name may have replaced.
         under_own_names = {name: value for name, value in self._pushed.items() if application.field_of(name) == name}
         self._values = overlay(known, under_own_names)
 
@@ -142,7 +143,8 @@ class Outcome:
 
         *explained* are the keys to skip, under the worker's own names.
         """
-        by_field: dict[object, tuple[ScopeValues, ScopeValues]] = {}  # The entries of a dict share their values.
+        # The old and new values, cached by field so that they are not rebuilt for each entry of a dict.
+        by_field: dict[object, tuple[ScopeValues, ScopeValues]] = {}
         for key in self.differences:
             name = before.own_name(key)
             is_explained = explained.overlaps(name) and not explained.has_below(name)
@@ -169,7 +171,8 @@ class Outcome:
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         name = view.own_name(key)
-        # The diff of `_all` shows no default where services disagree, so no service's own default deviates from it.
+        # Use the worker's own classes if it has another name for the key. Otherwise, never use them for `_all`: that
+        # diff shows no default where services disagree, and each service's default would look like a deviation.
         is_own = name != key or (view.application.is_known and self.scope != ALL)
         return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(name), [name])
 
@@ -180,6 +183,6 @@ class Outcome:
         return Deviation(key, is_new, self.mask(key, value), self.scope if source in ("", TEMPORARY) else source)
 
     def _differing(self, key: str, one: ScopeValues, other: ScopeValues) -> list[str]:
-        """Return the keys of the parts whose values differ. They come from the diff, so they contain no secret."""
+        """Return the keys of the parts whose values differ. They come from a masked diff, so they reveal no secret."""
         parts = dict.fromkeys(map(key_of_part, compare_views(key, one, other, self.mask)))
         return [part for part in parts if other.get(part) is UNSET or not is_same(one.get(part), other.get(part))]
