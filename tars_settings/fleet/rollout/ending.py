@@ -43,7 +43,9 @@ def end_stages(
     failures: list[tuple[str, BrokerError | PushError]] = []
     for scope, epoch in stages.items():
         try:
-            session.refresh()  # After Ctrl-C, the push may still be in flight.
+            # After Ctrl-C, the stage's push may still be in flight. Catch up, or it would be missed and not rolled
+            # back.
+            session.refresh()
             if value := _in_effect(session.snapshot(scope), scope, epoch):
                 step = value.rollout and replace(value.rollout, result=result, outcome=outcome[:MAX_OUTCOME_LENGTH])
                 undo = session.snapshot(scope).plan_rollback(scope, epoch)
@@ -52,7 +54,7 @@ def end_stages(
         except BrokerError as error:
             failures.append((scope, error))
         except PushError as error:
-            # Another operator may have ended the stage concurrently.
+            # The error is no failure if the stage has ended anyway, as when another operator has just rolled it back.
             if _in_effect(session.snapshot(scope), scope, epoch):
                 failures.append((scope, error))
     return failures
@@ -81,7 +83,8 @@ def abort(pipeline: PushPipeline, service: str, rollout_id: str, reason: str, by
     rollout = _choose(session.snapshot(service).rollouts(service), service, rollout_id)
     outcome = with_note(f"stopped by {_own_name(pipeline, by)}", reason) if rollout.is_active else rollout.outcome
     ended: dict[str, int] = {}
-    # The rollout's own process may start the next stage, or promote the change, in the meantime.
+    # Loop, because the process that runs the rollout may meanwhile start another stage, which must be rolled back too,
+    # or make the final push.
     while rollout.state != "completed":
         stages = {stage.scope: stage.epoch for stage in rollout.stages[:-1] if stage.epoch and stage.scope not in ended}
         if not stages:

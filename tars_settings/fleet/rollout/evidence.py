@@ -35,9 +35,10 @@ def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
 
 
 def select_added(holders: Holders, earlier_scopes: Sequence[str]) -> Holders:
-    """Return the holders that no earlier stage has reached, or all of them if the stage adds none.
+    """Return the *holders* that belong to no earlier stage, or all *holders* if there are none such.
 
-    Workers count per rollout, so where groups overlap, an earlier stage's work would otherwise pass a later one.
+    A worker counts its work per rollout, not per stage. If it is in two groups, its work during the earlier stage
+    would otherwise make the later stage pass too.
     """
     added = {}
     for key, workers in holders.items():
@@ -58,9 +59,10 @@ def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
 def require_recovery(
     snapshot: FleetSnapshot, workers: Iterable[Worker], retried_keys: Iterable[str], answers: Mapping[Worker, Answer]
 ) -> None:
-    """Raise PushError if a canary has a problem. The failed rollout may have caused it, and a retry would excuse it.
+    """Raise PushError if a canary still has a problem when a failed rollout is retried.
 
-    That does not apply to the problems that a host's *answers* name: the retry judges that work by its own counts.
+    The failed rollout may have caused the problem, and the retry would ignore it as one that was already there. A
+    problem about failing work, as named in a host's *answers*, is allowed: the retry counts that work afresh.
     """
     counted: set[tuple[str, str]] = set()
     for worker, answer in answers.items():

@@ -27,7 +27,7 @@ class Exemptions:
 
     def __init__(self) -> None:
         self._excused: dict[tuple[str, bool], set[str]] = {}
-        """The names of the workers, by the fingerprint of their problem and by whether they may take part."""
+        """The workers already reported, by the fingerprint of their problem and by whether they may be online."""
         self._unqueried: set[str] = set()
 
     def grant(self, workers: Sequence[Worker]) -> list[Exemption]:

@@ -42,7 +42,7 @@ class _Process:
 
 @dataclass
 class _Host:
-    """What the processes of an instance have done since it last had none."""
+    """What the processes of a host have done since the host last had no process online."""
 
     ended: set[str] = field(default_factory=set)
     """The callbacks that have ended. One that has failed aborts the rollout anyway."""
@@ -50,10 +50,16 @@ class _Host:
     settles_at_s: float = -math.inf
     """On the monotonic clock."""
     awaits_successor: bool = False
-    """Whether a process has left during a callback, or has restarted the host after one, and none has started since."""
+    """Whether the host must start a new process before the stage can pass.
+
+    That is so if a process has left during a callback, or if the host's last process has exited after running one.
+    """
 
     def record_arrival(self, now_s: float) -> None:
-        """Give a first new process, or a successor, time to report a load. A busy pool never stops starting others."""
+        """Record a new process. If it is the host's first, or an awaited one, give it time to report a callback.
+
+        Other processes get no such time. A busy pool starts new ones all the time, so the wait would never end.
+        """
         if self.awaits_successor or not self.has_new_process:
             self.settles_at_s = now_s + SETTLE_S
         self.has_new_process = True
@@ -65,7 +71,7 @@ class Loads:
 
     def __init__(self) -> None:
         self._processes: dict[tuple[str, str], _Process] = {}
-        """By `identify`."""
+        """The processes by worker name and run ID."""
         self._hosts = defaultdict[str, _Host](_Host)
         """By instance name."""
 
@@ -100,7 +106,7 @@ class Loads:
 
     @property
     def awaits_successor(self) -> bool:
-        """Whether a load is left to a process that has yet to come online."""
+        """Whether any host has yet to start a process that takes over the callback of one that has left."""
         return any(host.awaits_successor for host in self._hosts.values())
 
     def is_settling(self, now_s: float) -> bool:
@@ -118,8 +124,10 @@ class Loads:
             if not host.ended.issuperset(process.running):
                 host.awaits_successor = True
         else:
-            # The callback may have ended by restarting the host, and then it has loaded nothing.
-            will_return = process.has_run_callback and not is_pod(worker)  # A pod's successor is another host.
+            # The host's last process has exited. If it ran a callback, that callback may have restarted the host
+            # instead of loading the values, so wait for the new process. Do not wait for a pod, whose successor is
+            # another host.
+            will_return = process.has_run_callback and not is_pod(worker)
             self._hosts[worker.instance] = _Host(awaits_successor=will_return)
 
     def _record_status(self, worker: Worker, running: list[str], now_s: float) -> None:
@@ -128,7 +136,8 @@ class Loads:
             self._processes[identify(worker)] = _Process(is_new=True)
             host.record_arrival(now_s)
         process = self._processes[identify(worker)]
-        if process.has_exited:  # The departures are more recent than this status.
+        # Ignore a status that was read before the exit of its process was recorded: it is out of date.
+        if process.has_exited:
             return
         ended = set(process.running).difference(running)
         host.ended |= ended

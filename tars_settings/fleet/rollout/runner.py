@@ -23,7 +23,7 @@ from tars_settings.protocol.journal import Delta
 from tars_settings.schema.encoding import encode_value
 
 MIN_INTERVAL_S = 0.2
-"""The shortest time between two reports on the same phase. Each one examines all workers."""
+"""The shortest time between two progress reports on the same phase, because each report examines all workers."""
 
 
 class RolloutResult(Struct, frozen=True):
@@ -33,15 +33,21 @@ class RolloutResult(Struct, frozen=True):
     push: PushResult
     """The result of the latest stage. Once the rollout has completed, that is the push to the whole service."""
     bake_left_s: float | None = None
-    """The rest of the current stage's bake time, or None if no stage is baking."""
+    """The seconds that remain of the current stage's bake time, or None if no stage is baking."""
     problems: tuple[Note, ...] = ()
     """The worker problems that aborted the rollout."""
     error: PushError | None = None
-    """Any other cause of an abort, such as failed pre-flight validation or a change by another operator."""
+    """Why the rollout aborted, if the cause is not in `problems`.
+
+    For example, pre-flight validation has failed, or another operator has changed the setting.
+    """
     warnings: tuple[str, ...] = ()
-    """Warnings from `Fleet.check_rollout` and from the rollout, such as a problem that did not abort it."""
+    """Warnings from `Fleet.check_rollout` and from the stages.
+
+    For example, a canary already had a problem before its stage, so the rollout ignores that problem.
+    """
     work: tuple[StageWork, ...] = ()
-    """What each canary stage has tested. A stage appears once its workers have responded after the bake time."""
+    """The work that each canary stage has counted. A stage is added when its workers respond after its bake time."""
 
     @property
     def is_ok(self) -> bool:
@@ -73,7 +79,8 @@ class Runner:
         pipeline, plan, values = self._pipeline, self._plan, self._plan.changes.values
         if not plan.force:
             self._session.require_snapshot(plan.service)
-        # Only the first group is exposed to values that no worker has validated.
+        # Check against the schemas only. Workers validate the values before each later stage, so only the first group
+        # gets values that no worker has validated.
         promotion = pipeline.plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
         snapshot = self._session.snapshot(plan.service)
@@ -82,7 +89,8 @@ class Runner:
         if not would_change(snapshot, plan.service, values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
-        if pipeline.config.writer_key:  # Users without a writer key can still preview a rollout.
+        # Try signing only if there is a writer key, so that users without one can still preview a rollout.
+        if pipeline.config.writer_key:
             pipeline.try_signing(promotion)
             for stage, scope in enumerate(plan.scopes):
                 pipeline.try_signing(pipeline.plan(scope, plan.canary_changes(stage), Validation.SKIP))
@@ -128,7 +136,8 @@ class Runner:
             problems = self._canaries.watch(self._plan.bake_s, self._report_bake)
             self._update_running()
             if self._work != earlier_work:
-                self._report(None)  # Before the next push, so that a display that follows pushes has the counts.
+                # Report the new counts now, so that a display has them before it moves on to the next stage's push.
+                self._report(None)
             if problems:
                 return problems
         return []

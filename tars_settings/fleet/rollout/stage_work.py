@@ -21,7 +21,7 @@ def format_work(work: StageWork) -> str:
 
 
 def describe_missing_work(work: StageWork, workers: Collection[Worker]) -> str:
-    """Return why a stage is untested, to follow its name. *workers* are those that it was judged by."""
+    """Return why a stage is untested, as a phrase to follow its name. *workers* are those whose work counts."""
     if work.subjects:
         return f"has counted no successful work: {_format_subjects(work.subjects)}{_format_sample(work)}"
     if not any(can_count_work(worker.status) for worker in workers):
