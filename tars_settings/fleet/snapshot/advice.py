@@ -65,10 +65,13 @@ def _describe_remedy(note: Note, worker: Worker) -> str:
         return f"Check the deployment's pods, their network and their logs. {if_retired}"
     if is_frozen(worker.status):
         text = "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
-        return f"{text}. {if_retired}" if is_pod(worker) else text  # A frozen pod does not report its exit.
-    if has_reported_exit(worker):  # Its only possible problem is the exception that ended it.
+        # A frozen pod does not report its exit, so it may be long gone. Also say how to remove it from the list.
+        return f"{text}. {if_retired}" if is_pod(worker) else text
+    # The only problem that an exited worker can have is the exception that ended it, so give advice on a crash.
+    if has_reported_exit(worker):
         return f"Check its log. If a push caused the crash, roll that back. Then start it. {if_retired}"
-    if not worker.is_online:  # No push can change its last status.
+    # Do not suggest a push or a rollback: an offline worker's status stays the same until the worker returns.
+    if not worker.is_online:
         return f"Check its host, network and log, and start it if it has stopped. {if_retired}"
     return ADVICE.get(note.kind, "").format(scope=note.scope, forget=forget)
 

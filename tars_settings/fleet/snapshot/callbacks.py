@@ -62,12 +62,15 @@ def _find_changes(view: WorkerView, call: Refusal) -> Iterator[tuple[str, Assign
     for change in view.accepted_from(call.scope, call.epoch):
         for key in view.application.find_class_keys(change.key):
             settings = view.application.find_settings(key)
-            if not settings and not view.lacks(key):  # A class can allow extra fields.
+            # A class that allows extra fields can use a key that it does not declare, so treat that key as a setting.
+            if not settings and not view.lacks(key):
                 settings = [key]
             for setting in settings:
-                if setting in keys_above(key):  # The setting itself, or one of its entries.
+                if setting in keys_above(key):
+                    # The push has set the setting itself, or one of its dict entries.
                     yield key, change
-                elif sets_value_at(replace(change, key=key), setting):  # A field of a nested model.
+                elif sets_value_at(replace(change, key=key), setting):
+                    # The push has set a whole nested model, and the setting is one of its fields.
                     yield setting, change
 
 

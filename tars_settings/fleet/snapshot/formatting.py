@@ -25,7 +25,8 @@ def mask_secrets(snapshot: FleetSnapshot, scope: str, key: str, value: Any, *, i
 
 def format_value(snapshot: FleetSnapshot, scope: str, key: str, value: object) -> str:
     """Format an already masked value in full: a string verbatim, a duration as `1m30s`, anything else as JSON."""
-    if not (isinstance(value, str) and value.startswith("P")):  # Only a possible duration needs the schema.
+    # A duration is stored in ISO 8601, as in `PT90S`. Any other value can be formatted without the schema.
+    if not (isinstance(value, str) and value.startswith("P")):
         return to_text(value)
     schema = snapshot.schema(service_of(scope))
     if not schema.find(key):

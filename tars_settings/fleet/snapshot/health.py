@@ -20,7 +20,9 @@ def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> list[N
     for note in status_notes(worker):
         if note.is_problem:
             problems.append(note)
-        elif note.kind != "unknown":  # This is normal: a push to `_all` can set a key that only some services define.
+        # Omit notes on unknown keys. They are normal, because a push to `_all` can set a key that only some services
+        # define.
+        elif note.kind != "unknown":
             remarks.append(note)
     if sync_problem := _find_sync_problem(worker, store, now_unix_s):
         problems.append(sync_problem)
@@ -32,7 +34,8 @@ def _find_sync_problem(worker: Worker, store: JournalStore, now_unix_s: float) -
     if not worker.is_online:
         return None
     if store.cipher.read_key_id not in worker.status.read_keys:
-        # A status has no codes for its problems. Another release's wording only makes this cause appear twice.
+        # Add no note if the worker already reports the old key itself. Problems have no codes, so compare their text.
+        # If another release words it differently, the only harm is that the problem is listed twice.
         own_reports = {KEY_ROTATED, foreign_trust(store.topics.trust)}
         return Note(worker.name, "old key") if own_reports.isdisjoint(worker.status.problems) else None
     if worker.status.state == "catching up":

@@ -42,7 +42,8 @@ class ScopeUsage:
         self._views = views
         self._inherited = inherited
         self._classes = classes
-        # Each of a thousand workers can have an override of one key. For the other keys, one stands for them all.
+        # Group the views that report the same, and note for each key which views override it. If a thousand workers
+        # each override one key, one view per group is then enough to examine any other key.
         alike = defaultdict[Hashable, list[WorkerView]](list)
         self._overridden = defaultdict[str, dict[WorkerView, None]](dict)
         for view in views:
@@ -105,7 +106,8 @@ class ScopeUsage:
             if self._rejects_shown_value(holding):
                 rejecting += views
             if not views[0].is_synced:
-                continue  # `_find_unconfirmed` counts these workers.
+                # `_find_unconfirmed` lists these workers as `pending`, so do not count them under a second reason.
+                continue
             cause = self.compare(holding, setting)
             if cause:
                 causes.update(dict.fromkeys(views, cause))
@@ -147,7 +149,8 @@ class ScopeUsage:
         key = shown.info.key
         view = holding.view
         if self._inherited[-1] == ALL and view.service not in shown.services:
-            return None  # A value in `_all` is meant for the services that define it.
+            # A value in `_all` is meant only for the services that define it, so other workers are no outliers.
+            return None
         if cause := self._find_obstacle(holding, key):
             return cause
         if scopes := self._other_scopes(holding.origins):
@@ -155,7 +158,8 @@ class ScopeUsage:
         if self._has_shown_value(holding, shown):
             return None
 
-        # Another scope can also change a default, by creating the model around the setting or by emptying a dict.
+        # The worker has another default than the one shown. If its class declares the same default, another scope is
+        # the cause: a push there can create the model around the setting, or empty a dict.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
         own = view.application.classes.settings.get(key)
         usual = self._classes.settings.get(key)
@@ -180,14 +184,18 @@ class ScopeUsage:
 
     def _has_shown_value(self, holding: Holding, shown: Setting) -> bool:
         if shown.info.differs and not shown.assignment:
-            return True  # No default is shown.
+            # The classes disagree on the default, so none is shown, and the worker's value cannot contradict it.
+            return True
         is_computed = not holding.origins and holding.is_default_unknown
         if is_computed and not self._classes.omits_default(holding.key, merge(holding.view.accepted(holding.key))):
             return False
         return is_same(holding.setting.value, shown.value)
 
     def _is_rejection_relevant(self, holding: Holding) -> bool:
-        """Return whether a rejection makes a worker's value unknown. Rejecting its only override does not."""
+        """Return whether a rejection can keep a worker from holding the shown value.
+
+        A worker that rejects its only override falls back to the shown value, so that rejection does not count.
+        """
         keeps_temporary = any(change.is_ended for change in holding.rejected)
         return self._rejects_shown_value(holding) or keeps_temporary or bool(self._other_scopes(holding.origins))
 
@@ -265,7 +273,8 @@ def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str], *, i
             if is_in_effect or is_stronger:
                 yield Override(assignment, is_in_effect=is_in_effect)
         if len(accepted) >= len(by_field[field]):
-            continue  # The worker rejects nothing here.
+            # The worker accepts every assignment to this field, so there are no rejected values to yield.
+            continue
         for assignment in without_removed(effective(by_field[field])):
             if any(change.push == assignment.push for change in view.rejected_at(assignment.key)):
                 yield Override(assignment, is_in_effect=False, is_rejected=True)

@@ -16,10 +16,16 @@ class Worker(Struct, frozen=True, order=True, dict=True):
 
     service: str
     process: str
-    """The instance name, or `<deployment>~<pod>`. Additional processes on one host end in `~2`, `~3` and so on."""
+    """The part of the worker's name after `@`: its instance name, or `<deployment>~<pod>` for a pod.
+
+    If a host runs several processes of the service, the names of the additional ones end in `~2`, `~3` and so on.
+    """
     status: Status
     is_silent: bool = False
-    """Whether the worker counts as offline only because its status is stale. It may still respond."""
+    """Whether the worker counts as offline only because it has not reported for more than 25 minutes.
+
+    Such a worker may still be running, for example with a wrong clock, and may respond to queries.
+    """
 
     @property
     def name(self) -> str:
@@ -65,7 +71,7 @@ def is_pod(worker: Worker) -> bool:
 
 
 def is_placeholder(worker: Worker) -> bool:
-    """Return whether a worker stands for a deployment that has no pod online."""
+    """Return whether this is no real process, but the entry that represents a deployment with no pod online."""
     return worker._parsed_name.is_placeholder
 
 
