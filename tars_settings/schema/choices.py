@@ -31,7 +31,7 @@ def _match(options: Sequence[Schema], text: str) -> str:
         choices.update(choice for choice in option.choices if isinstance(choice, str))
     if not choices or text in choices:
         return text
-    # Try NFC first. NFKC also equates characters such as `²` and `2`, so it could match two different choices.
+    # Try the stricter NFC first. NFKC treats `²` and `2` as equal, so NFKC alone could match two different choices.
     for form in ("NFC", "NFKC"):
         wanted = normalize(form, text)
         found = [choice for choice in choices if normalize(form, choice) == wanted]

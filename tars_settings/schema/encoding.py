@@ -25,7 +25,7 @@ def encode_value(key: str, value: Any) -> Any:
     try:
         # Encoding also checks strings: it raises ValueError for a lone surrogate, which is not valid Unicode.
         text = msgspec.json.encode(to_json(value))
-        # Refuse a deeply nested value now, because code that handles it later could raise RecursionError.
+        # Return the value only if it is not nested too deeply. Otherwise, later code could raise RecursionError on it.
         if not is_nested_too_deeply(text):
             return msgspec.json.decode(text)
     except RecursionError:

@@ -41,7 +41,7 @@ class Number(str):
         """Return the numeric value. Raises ValueError."""
         if self.startswith(("0x", "0o")):
             number = int(self, 0)
-            # Only a check: `str` raises ValueError if the number has more decimal digits than Python can print.
+            # Call `str` only to fail early: it raises ValueError if the number has too many digits to print.
             str(number)
             return number
         return int(self) if self.lstrip("+-").isdecimal() else float(self)
@@ -122,8 +122,8 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
     if isinstance(value, str):
         return _parse_string(parts, value, has_parser=has_parser)
 
-    # If workers define the setting but give its items no type, parse the items as `_ANY`. An empty list of schemas
-    # would mean that no worker defines them, and their types would be guessed.
+    # Choose the schemas for an item that has no declared type. If workers define the setting, use `_ANY`. An empty list
+    # means that no worker defines the setting, and makes the parser guess the item's type.
     untyped = [_ANY] if parts else []
     if isinstance(value, list):
         items = []
@@ -191,14 +191,14 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
         decoded = match_choices(parts, _decode(text))
 
     is_null = decoded is None or _means_none(options, text)
-    # A parser on the whole setting may give `null` its own meaning, so leave the string to it. A parser on one member
-    # does not count: in `Type | None`, pydantic never passes None to the parser of `Type`.
+    # A custom parser on the whole setting may give the text `null` its own meaning, so return None only without one.
+    # Ignore a parser on a union member: in `Type | None`, pydantic never passes None to the parser of `Type`.
     if is_null and not any(part.parser for part in parts):
         return None
     has_custom_parser = parsers != {""}
     has_nested_union = options != members
-    # `ValueValidator` knows neither custom parsers nor unions inside unions, so it cannot choose among the
-    # interpretations of the string. Leave that to the workers.
+    # `_choose_interpretation` decides whether `5` is a number or a string by validating each. It cannot validate with a
+    # custom parser or a union inside a union, so in those cases let the workers decide.
     if has_custom_parser or has_nested_union:
         is_allowed_string = isinstance(decoded, str) and any(option.type == "string" for option in options)
         return decoded if is_allowed_string or isinstance(decoded, list | dict) else text
@@ -227,8 +227,8 @@ def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> 
         with suppress(ValueError):
             return _normalize(candidate, validator.convert(candidate))
 
-    # No interpretation is valid. Prefer the last shorthand: for `1,x` as a list of integers, the error then names the
-    # item `x`, instead of saying that the string is not a list.
+    # No interpretation is valid, so pick the one with the most helpful error, which is the last shorthand. For `1,x` as
+    # a list of integers, its error names the item `x`, instead of saying "not a list".
     last = candidates[-1]
     return decoded if last == text else last
 
@@ -338,7 +338,8 @@ def _parse_lists(option: Schema, text: str) -> Iterator[list[Any]]:
             yield durations
     yield items
     if option.items and _allows_format(option.items.options, "duration"):
-        # Last, convert only the items that are valid durations. For `10m,1h30`, the error then names only `1h30`.
+        # If no interpretation is valid, the user sees the error for the last one. So end with a list in which the valid
+        # durations are converted: for `10m,1h30`, the error then names only `1h30`.
         yield parse_value([option], items)
 
 

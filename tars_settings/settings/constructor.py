@@ -44,7 +44,7 @@ def capture_arguments(model: type[BaseModel], call: Call | None = None) -> dict[
     except _SuperInitReached as reached:
         return dict(reached.args[0])
     except Exception:
-        # The application's `__init__` can raise anything, for example if it needs arguments. The application did not
-        # ask for this call, so the error must not reach it.
+        # The application's `__init__` can raise anything, for example if it needs arguments. Swallow the error, because
+        # this library made the call, and the application does not expect it.
         pass
     return None

@@ -16,7 +16,7 @@ _SINGLE_VALUE_ERRORS = frozenset(get_args(ErrorType)) - {"value_error", "asserti
 def may_need_pushed_value(error: Exception, local: LocalValues) -> bool:
     """Return whether a pushed value might resolve any part of an error from validating the settings."""
     if not isinstance(error, ValidationError):
-        # A validator has raised its own exception, which names no setting, so a missing push may be the cause.
+        # A validator has raised its own exception, which names no setting. Assume that a pushed value might help.
         return True
     return not all(_is_local_mistake(entry, local) for entry in error.errors())
 
@@ -32,7 +32,7 @@ def _overrides_fleet(location: Sequence[int | str], local: LocalValues) -> bool:
         if name not in value:
             return False
         value = value[name]
-        # A local value that is not a mapping replaces the pushed value entirely, so no push could fix it.
+        # A local scalar or list replaces a pushed value entirely. Only a local mapping is merged with pushed values.
         if not isinstance(value, Mapping):
             return True
     return False

@@ -13,7 +13,7 @@ _MODULES = {"InMemoryFleet": "fleet", "override": "overrides"}
 __all__ = list(_MODULES)
 
 
-# Hidden from type checkers, which accept any misspelt name in a module that has `__getattr__`.
+# Hide `__getattr__` from type checkers. If they saw it, they would accept any misspelt name from this module.
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> Any:

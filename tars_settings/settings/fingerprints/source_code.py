@@ -16,7 +16,7 @@ def module_source(name: str) -> str:
         try:
             source = inspect.getsource(module) if module else ""
         except Exception:
-            # A module's loader can raise anything. This runs while a settings class is defined, which must not fail.
+            # A module's loader can raise anything. Ignore the error, or defining a settings class would fail.
             source = ""
         _sources[name] = spec, source
     return _sources[name][1]

@@ -44,8 +44,9 @@ class CopiedDefault(NamedTuple):
     def is_replaced_by(self, values: Mapping[str, Any], members: Sequence[Any], *, is_whole: bool) -> bool:
         """Return whether *values* select another of the union's *members*, and the real sources alone do not."""
         if selects_other_member(self.default, members, self.given, is_whole=False):
-            # The host's own values already select another member, and pydantic-settings has decided which of the copied
-            # fields that member gets. Keep that result, or a push of one field would change others.
+            # Suppose that the default is `Local()`, and the host's own variables already select `Cloud`.
+            # pydantic-settings has then decided which values of `Local()` the `Cloud` object inherits. Keep those
+            # values, or a push of one field would change other fields.
             return False
         return selects_other_member(self.default, members, values, is_whole=is_whole)
 
