@@ -95,8 +95,9 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
     Without it, two hosts that both raise a counter from 4 to 5 could sign identical deltas, and both report success.
     """
-    # Older versions ignore the next two fields, and apply the delta whatever they hold. This version must apply the
-    # same deltas, so it accepts any JSON here. The module `reasons` parses both fields.
+    # Older versions apply a delta whatever its `rollback` and `rollout` fields hold. If this version rejected a delta
+    # for a malformed field, workers would disagree. So both fields accept any JSON, and the module `reasons` parses
+    # them.
     rollback: Raw = ABSENT
     """`{"undo": N}` if the push undoes the one with epoch N, or `{"to": N}` if it restores the state after it (W7)."""
     rollout: Raw = ABSENT
@@ -199,8 +200,9 @@ class Journal(Struct, frozen=True, dict=True):
 
     def has_lone_surrogate_in(self, text: bytes) -> bool:
         """Return whether the delta with this JSON contains a lone surrogate. Readers do not apply such a delta (J2)."""
-        # The byte `MARK` replaces the backslash of a lone surrogate, but can also occur as invalid UTF-8 in a field
-        # that the parser skips. So the journal must be known to have a lone surrogate too.
+        # A lone surrogate is half of a UTF-16 pair. `parse_journal` flags each one by putting the byte `MARK` into the
+        # delta's JSON. Finding that byte is not proof, because a writer can also put it into a field that the parser
+        # skips. So also require that `parse_journal` has flagged this journal.
         return self.has_lone_surrogate and MARK in text
 
     @cached_property
@@ -312,8 +314,9 @@ def parse_journal(
     if signed is None:
         return None
     body = parse_json(signed.body, JournalBody)
-    # If parsing has failed, assume a lone surrogate (half of a UTF-16 pair), and try again with those marked. With any
-    # other defect, the second attempt fails too.
+    # A lone surrogate (half of a UTF-16 pair) in one delta makes the parser reject the whole journal. So after a
+    # failure, replace the backslash of each lone surrogate with the byte `MARK`, and parse again. If the journal has
+    # some other defect, the second attempt fails too.
     has_lone_surrogate = body is None
     if has_lone_surrogate:
         body = parse_json(mark_lone_surrogates(signed.body), JournalBody)
@@ -359,8 +362,8 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     """Parse a delta. Return None if it is void: a field is missing or mistyped, or a key invalid or repeated (J2)."""
     text = bytes(data)
     delta = parse_json(data, Delta)
-    # `MARK` stands for a lone surrogate (half of a UTF-16 pair). Such a delta has no effect, but parse it anyway:
-    # without its keys, no later push could replace it.
+    # The byte `MARK` shows that the delta has a lone surrogate (half of a UTF-16 pair). Workers do not apply this
+    # delta, but parse it anyway to learn its keys. Otherwise no later push could replace the delta.
     if delta is None and MARK in text:
         delta = parse_json(replace_marks(text), Delta)
     if delta is None or _repeats_a_key(delta) or not all(map(is_key, delta.keys)):
@@ -405,8 +408,9 @@ def _markers_in(stored: Delta) -> list[str]:
 
     A marker only lets a journal replace older journals that have entries of that dict (K2).
     """
-    # The marker of a non-ASCII key looks like an encoded entry: that of `a.küche` is `_entry.a._k_C3_BCche`. Such a key
-    # counts as a marker if it is unset, and the same delta also has its decoded form, here `a.küche`.
+    # Non-ASCII keys need a second test. The marker of `a.küche` is `_entry.a._k_C3_BCche`, which looks like an encoded
+    # dict entry, so `is_marker` misses it. Count that key as a marker if the delta unsets it, and also contains the
+    # plain key `a.küche`.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
     escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
     return [key for key in stored.keys if is_marker(key) or key in escaped]
@@ -426,7 +430,8 @@ def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, D
     ordered = []
     for journal in sorted(journals, key=attrgetter("id")):
         for text, delta in journal.deltas_by_text.items():
-            # Leave out a delta with a lone surrogate: version 0.1.0 would skip the whole journal that it is copied to.
+            # Leave out a delta with a lone surrogate (half of a UTF-16 pair). If it were copied into a new journal,
+            # version 0.1.0 would skip that whole journal.
             if not journal.has_lone_surrogate_in(text):
                 ordered.append((text, delta))
     for deltas in later:
@@ -448,8 +453,9 @@ def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
     result = []
     seen: dict[str, set[bytes]] = {}
     for journal in reversed(journals):
-        # This journal has a lone surrogate or a newer format, so some of its deltas have no effect. Do not add them to
-        # `seen`, or an earlier copy that does have an effect would be dropped.
+        # Workers skip some or all deltas of this journal, because it has a lone surrogate (half of a UTF-16 pair) or a
+        # newer format. Keep its deltas out of `seen`. Otherwise a skipped delta would displace its copy in an earlier
+        # journal, which workers do apply.
         if journal.has_lone_surrogate or not journal.is_used:
             result.append(journal)
             continue
@@ -466,9 +472,9 @@ def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
     A covered journal is discarded. Of two that cover each other, the one with the higher id stays (J4). Of the rest,
     the 16 with the highest epochs stay, or fewer if they do not fit in one message (J5).
     """
-    # Copies of one journal can differ in their signatures. Sort them, so that every reader keeps the same copy. The
-    # dict key includes the format version, because that is unsigned: a copy with an altered version must not displace
-    # the original.
+    # Two copies of one journal can have different signatures. Sort the copies, so that every reader keeps the same one.
+    # An attacker can also alter a copy's format version, which is not signed. The dict key includes the version, so
+    # that the altered copy cannot displace the original.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
     kept = []

@@ -79,10 +79,12 @@ def _find_winners(
     if contradicting:
         return contradicting
     if adding:
-        # A stronger scope has put a dict in place of a single value, for example `audio.gain=1` over `audio=null`.
+        # The stronger scopes contradict no value, but one of them has replaced a single value with a dict. For example,
+        # this scope sets `audio=null`, and a stronger one sets `audio.gain=1`.
         return adding
-    # No value is left at the key, so `origins` names no winner. For example, one stronger scope has wiped out
-    # `audio.gain` with `audio=null`, and a still stronger one has set `audio={"rate": 2}`.
+    # The key has no value any more, so `origins` cannot say who overrode it. Suppose that this scope sets `audio.gain`,
+    # a stronger scope sets `audio=null`, and a still stronger one sets `audio={"rate": 2}`. Return every stronger
+    # assignment that sets the key, or something above or below it.
     return [other for other in stronger if overlap(other.key, shadowed.key) and not other.is_unset]
 
 
@@ -103,8 +105,8 @@ def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]
     if not removed:
         return False
     kept = _set_keys(others, key)
-    # A dict that was set as a whole, at *key* or above it, also decides the entries that it omits. The comparison of
-    # single entries below would miss those.
+    # Suppose that a scope has set the whole dict, as in `quotas={"a": 1}`. That push also says that there is no entry
+    # `b`. The last line compares only the entries that were set, and would miss a conflict over `b`.
     if any(is_at_or_above(other, key) for other in (*removed, *kept)):
         return False
     return not any(overlap(one, other) for one, other in product(removed, kept))

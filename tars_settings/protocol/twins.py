@@ -100,8 +100,8 @@ def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
         if len(set(present)) > 1:
             compared.update(present)
         elif present[0] in compared:
-            # This state holds only one push, because compaction has dropped the others of its epoch. An earlier
-            # state has already put them in order, so do not move the surviving push to the end.
+            # Suppose that an earlier version of the journals held the pushes A and B, in that order, and compaction has
+            # since dropped B. Seeing A alone says nothing about the order, so do not move A behind B.
             continue
         for number in present:
             order = [*(other for other in order if other != number), number]

@@ -56,7 +56,8 @@ def _probe(observer: Observer, signer: Signer, suspects: list[Worker]) -> dict[s
     asked = [worker for worker in suspects if _may_respond(worker)]
     unresponsive = find_unresponsive(observer, signer, asked)
     if unresponsive:
-        # If the broker has stopped responding, this raises, so that running workers are not judged unresponsive.
+        # The silence may be the broker's fault. In that case `catch_up` raises, so that running workers are not judged
+        # unresponsive.
         observer.client.catch_up(TIMEOUT_S)
     verdicts = {worker.name: Verdict.RESPONSIVE for worker in asked}
     for worker in unresponsive:

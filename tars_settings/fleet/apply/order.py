@@ -37,15 +37,17 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
     """Return the plans in the order of publishing. Pass *plans* sorted from the widest scope to the narrowest."""
     old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
     by_scope = {plan.scope: plan for plan in plans}
-    # Pushes are sorted by rank. Each rank ends with infinity, so that another rank can be placed just before it:
-    # `(2, 1, -3, inf)` sorts after `(1, inf)` and before `(2, inf)`.
+    # Pushes are sorted by rank, which is a tuple. Normally, push number 2 has the rank `(2, inf)`. A push that must go
+    # just before it gets a rank such as `(2, 1, -3, inf)`. That sorts before `(2, inf)` because any number is less than
+    # infinity, and still after `(1, inf)`.
     ranks: dict[str, tuple[float, ...]] = {}
     for number, plan in enumerate(plans):
         above = snapshot.scopes_above(plan.scope)
         wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
         if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
-            # Rank this push just before its successor. Among pushes with the same successor, wider scopes come first
-            # (`len(above)`), and equally wide scopes come in reverse order (`-number`).
+            # This push must go just before `successor`, a push to a wider scope. If several pushes must go before the
+            # same successor, `len(above)` puts wider scopes first, and `-number` reverses the order of equally wide
+            # ones.
             ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
         else:
             ranks[plan.scope] = (number, math.inf)
@@ -125,8 +127,9 @@ def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> 
         return True
     if earlier[_Passing.VALUE]:
         return False
-    # Suppose that a wider and a narrower scope each set a part of a nested model. Only the wider scope's part works
-    # alone, so the narrower scope must remove its part earlier, and add its part later.
+    # Suppose that a service sets `tls.cert`, and one of its groups sets `tls.port`. The group's part of `tls` does not
+    # work without the service's part. So when `tls` is removed, the group's push goes first. When `tls` is added, the
+    # group's push goes last.
     if later[_Passing.PART_OF_REMOVED_SECTION]:
         return True
     return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]

@@ -46,6 +46,6 @@ def validate_in_turn(
                 continue
             error.add_note(f"Nothing was pushed to {plan.scope}. {SECTION_REMEDY} To push anyway, add --force.")
             raise
-        # Pass on the workers that could not validate the removal only if *is_strict*. Other runs do not promise to
-        # validate removals, so they must not warn about those workers.
+        # `unvalidated` lists the workers that could not validate the removal, and causes a warning. Keep the list only
+        # if *is_strict*, because only a strict run promises to validate removals.
         yield replace(plan, unvalidated=validated.unvalidated) if is_strict else plan

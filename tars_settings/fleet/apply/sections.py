@@ -35,8 +35,9 @@ def plan_pruning(
     temporary = [it.key for it in assignments if it.for_s and not pruned.overlaps(it.key)]
     staying, headings = KeySet([*listed, *kept, *temporary]), KeySet(empty_sections)
 
-    # Find the sections to unset as a whole. If an object was pushed whole, unsetting only its fields would leave `{}`
-    # behind, which keeps an optional model on. An object that was pushed field by field leaves nothing.
+    # Find the nested models to unset as a whole. Suppose that `tls={"cert": "a"}` was pushed. Unsetting only `tls.cert`
+    # would leave `tls={}`, so workers would still build an optional `tls` model instead of using None. If `tls.cert`
+    # was pushed as a key of its own, unsetting that key leaves nothing behind.
     sections, deleted = [], KeySet()
     for whole in sorted(it.key for it in assignments if not (it.is_unset or it.for_s)):
         for key in _list_sections(whole, look_up(stored, whole), skipped=surplus):

@@ -247,14 +247,15 @@ def _pair_items(old: Sequence[str], new: Sequence[str], *, by_name: bool) -> Ite
             for j in added:
                 yield _ItemPair(old_index=None, new_index=j)
         else:
-            # Without names, an added item at the place of a removed one is shown as a change of that item.
+            # These items have no names to match them by. If one was removed and another added at the same place, show
+            # the two as one changed item.
             for old_index, new_index in zip_longest(removed, added):
                 yield _ItemPair(old_index, new_index)
         for i in old_gap:
             if i in moves:
                 yield _ItemPair(old_index=i, new_index=moves[i], is_moved=True)
-        # Also yield the matched item that follows this gap (the last gap has none). It was matched only by name, so its
-        # content may have changed.
+        # `kept` holds the items that are in both lists, one after each run of unmatched items except the last. Equal
+        # names do not mean equal content, so yield these items for comparison too.
         if by_name and gap_index < len(kept):
             i, j = kept[gap_index]
             yield _ItemPair(old_index=i, new_index=j)

@@ -33,8 +33,9 @@ class NewPushes:
             pushes = [push for push in self._list_pushes(snapshot) if not push.is_revoked]
         new = [push for push in pushes if _identify(push) not in self._seen]
         if is_trust_new:
-            # Forget the earlier states of the pushes. If `keys revoke --since` re-signs a revoked push, that push then
-            # counts as new when it applies again.
+            # Remember only the current state of each push. Suppose that a push applied, was revoked, and is now
+            # re-signed by `keys revoke --since`. If its first state were still in `_seen`, its return would not be
+            # reported.
             self._seen.clear()
         self._seen.update(map(_identify, pushes))
         return News(new, snapshot)

@@ -54,8 +54,8 @@ class _Writer:
         self._ends = list(accumulate((journal.last_epoch for journal in journals), max))
         whole: set[int] = set()
         partial: set[int] = set()
-        # `without_repeats` keeps the last copy of each delta. Reverse the order, so that the copy in the least
-        # compacted journal is kept, which is the most likely to be whole.
+        # A delta can be in several journals, and compaction may have cut keys from its later copies. `without_repeats`
+        # keeps the last copy that it is given, so pass the least compacted journal last.
         for journal in without_repeats(journals[::-1]):
             for delta in journal.deltas:
                 if delta.epoch > journal.complete_since:

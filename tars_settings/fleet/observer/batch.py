@@ -53,8 +53,8 @@ def _write(client: OperatorClient, messages: Messages, find_unconfirmed: Callabl
                 if not delays_s:
                     break
                 client.signal.wait(lambda: client.is_closed, delays_s.pop(0))
-                # Check again after the delay: a broker that keeps no order across topics can return the messages after
-                # the read has ended.
+                # Check again after the delay. On a broker that keeps no order across topics, the confirmations can
+                # arrive after the catch-up above has ended.
                 messages = find_unconfirmed(batch)
     return list(messages)
 

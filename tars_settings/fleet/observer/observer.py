@@ -293,8 +293,8 @@ class Observer(ClientHandler):
             with self.client.signal.lock:
                 self._pod_expiry.on_connected(self._last_step_s)
         if isinstance(event, ScopesAdded):
-            # Show the archive the cached journals of the new scopes now. The catch-up may replace them with newer
-            # journals that no longer have their pushes.
+            # Let the history's archive record the cached journals of the new scopes now. The catch-up may replace them
+            # with newer journals from which old pushes have been dropped, and the history would lose those pushes.
             self.update_settings()
         if isinstance(event, Received | Written):
             for recording in (it for it in self.recordings if it.topic == event.topic):
@@ -350,8 +350,9 @@ class Observer(ClientHandler):
             elif before_silence and current.is_silent and current.status.run == before_silence.status.run:
                 self._aged[topic] = before_silence
 
-            # A worker whose status went stale is shown as offline, but has no departure yet. Compare with its status
-            # from before that, so that a later last will or restart still counts as a departure.
+            # A worker that has not reported for a long time is shown as offline, but nothing has recorded it as having
+            # left. Compare the new status with the worker's last online status. Otherwise its crash or restart would
+            # look like a change from offline, and go unrecorded.
             departure = _find_departure(before_silence or previous, status)
             if departure:
                 self._add_departure(replace(departure, is_host_online=self._has_sibling(topic, departure.worker)))
@@ -382,7 +383,8 @@ class Observer(ClientHandler):
         place = self._topics.parse_status(topic)
         if place and status:
             service, process = place
-            # Older workers do not report their read keys, so assume the key that encrypted this status.
+            # Older workers do not report which keys they can decrypt with. Assume only the key that encrypted this
+            # status.
             read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)
             self._add_worker(message, Worker(service, process, replace(status, read_keys=read_keys)), previous)
         elif topic == self._topics.schema(self._topics.service(topic), hash_schema(content)):
@@ -394,8 +396,8 @@ class Observer(ClientHandler):
         self._hosts.setdefault((worker.service, worker.instance), set()).add(topic)
         if is_pod(worker):
             self._pod_expiry.record(topic, now.s, message.expiry_s)
-        # Measure the clock skew only from a status that was written just now. A bridge between brokers forwards old
-        # statuses without the retain flag too, so the timestamp must also be new.
+        # Measure the clock skew only from a status that was written just now. A retained status can be old. So can a
+        # live one, if a bridge between brokers has forwarded it, so also require a timestamp not seen before.
         is_changed = previous is not None and at != previous.status.at and not self._ages.is_repeat(topic, at)
         if at and is_changed and not message.retained:
             self._clock_skews_s[worker.name] = at - now.unix_s
@@ -415,7 +417,8 @@ class Observer(ClientHandler):
 
     def save(self) -> None:
         """Write the archive to disk."""
-        # Update the archive first, because the broker may have confirmed one of this host's pushes meanwhile.
+        # Update the archive before saving it. The broker may have confirmed one of this host's pushes since the last
+        # update, and the archive needs the older pushes that the new journal has dropped.
         self.update_settings()
         self._history.log.save()
 

@@ -232,8 +232,9 @@ class OperatorClient(Client):
         transport, topics = self.transport, self.peer.store.topics
         self.read_again([topics.journal("+", "+")], timeout_s, LONG_QUIET_S if self.is_broker_late else 0)
         has_waited = self.peer.last_quiet_s >= LONG_QUIET_S
-        # Expect the marker only if wildcards have returned something. On some brokers, such as RabbitMQ, a wildcard
-        # subscription never returns retained messages.
+        # To detect dropped messages, request the trust document through a wildcard, and expect it to arrive. Skip that
+        # test if no wildcard has returned anything: on some brokers, such as RabbitMQ, a wildcard subscription never
+        # returns retained messages.
         expects_marker = self._wildcards.found_count > 0 and self.peer.is_stored(topics.trust)
         if expects_marker and not self._read_marker(timeout_s) and self.transport is transport:
             raise BrokerError(DROPPED_MESSAGES)
@@ -261,8 +262,9 @@ class OperatorClient(Client):
         end_s = time.monotonic() + timeout_s
         while self.signal.wait(seem_stored, end_s - time.monotonic()):
             with self.signal.lock:
-                # Catch up on all topics. A catch-up on only *topics* could end with a repair that the broker has
-                # forwarded, but not retained.
+                # Catch up on all topics, not only on *topics*. A partial catch-up could count a message as stored when
+                # another peer has just republished it, although the broker has only forwarded that message and not
+                # retained it.
                 self.catch_up(timeout_s)
                 if seem_stored():
                     return True

@@ -171,12 +171,14 @@ class Rebroadcasts:
                 self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
         elif topic in self._schedule.topics:
             self._schedule.cancel(topic, now_s)
-            # `cancel` does nothing during the first half of the delay, so check whether the rebroadcast is gone.
+            # `cancel` does nothing during the first half of the delay. Clear `has_changed` only if the rebroadcast
+            # really was cancelled.
             if topic not in self._schedule.topics:
                 state.has_changed = False
         elif stamp is None and not state.has_answered_unstamped and not state.lacks_room:
-            # Without a stamp, a bridge's replay looks like another peer's rebroadcast. Schedule a rebroadcast for the
-            # first such message only, or peers could answer each other forever.
+            # This message has no stamp (the field that identifies a rebroadcast). It may be an old message that a
+            # bridge has replayed, or another peer's rebroadcast. Answer only the first unstamped message with a
+            # rebroadcast, or peers could answer each other forever.
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
 
@@ -203,8 +205,9 @@ class Rebroadcasts:
             state = self._topics[topic]
             wait_s = 0.0 if state.has_changed else state.stamp.wait_s(now.unix_s)
             if wait_s:
-                # `plan` lets another peer's message cancel a rebroadcast only after half the delay. Start half a delay
-                # early, so that cancelling works from the moment that the rate limit allows a rebroadcast.
+                # The rate limit allows this rebroadcast in `wait_s` seconds. From then on, another peer's rebroadcast
+                # should cancel it. `plan` ignores cancellations during the first half of its delay, so start the delay
+                # earlier by that half.
                 self._schedule.plan(topic, now.s + wait_s - PRECAUTION_DELAY_S / 2, PRECAUTION_DELAY_S)
             else:
                 state.has_changed = False

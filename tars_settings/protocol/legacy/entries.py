@@ -66,8 +66,9 @@ def _with_markers(entry: StoredDelta, first_epochs: Mapping[str, int]) -> list[S
             if first_epoch is not None and first_epoch <= delta.epoch:
                 needs_marker.add(key)
         elif key < ENTRY:
-            # Version 0.4.0 applies a delta's keys alphabetically, and `QUOTAS` sorts before its marker `_entry.QUOTAS`.
-            # The marker would remove the entries that this very delta sets, so it must go into an earlier delta.
+            # A marker such as `_entry.QUOTAS` makes version 0.4.0 remove the entries of the dict `QUOTAS`. That version
+            # applies a delta's keys alphabetically, so it would set this entry first, and the marker would then remove
+            # it. Put the marker into an earlier delta instead.
             above_early_entries.update(keys_above(key))
 
     result = []

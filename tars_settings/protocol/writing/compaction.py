@@ -81,7 +81,8 @@ def prune(
             continue
         kept.append(without_keys(entry, dropped) if dropped else entry)
 
-    # Only a superseded assignment counts as lost history. Past states can be rebuilt without a redundant unset.
+    # If a superseded value was dropped, the states up to `last_old_epoch` can no longer be rebuilt, so record that.
+    # Dropping a redundant unset does not count, because it changes no past state.
     if any(superseded_keys):
         complete_since = max(complete_since, last_old_epoch)
     return [*kept, *entries[number_old:]], complete_since

@@ -96,7 +96,8 @@ def next_epoch(
             elif journal.writer_id == writer_id and any(map(pushed.overlaps, delta.keys)):
                 reused_epochs.append(delta.epoch)
     epoch = max(highest + 1, _count_time(counted, highest, now_unix_s, trust))
-    # `last_epoch` ignores an epoch that jumps too far ahead, so cap the new epoch well below that limit.
+    # `last_epoch` ignores an epoch that is more than `MAX_EPOCH_GAP` ahead of the others. Advance by at most half of
+    # that gap, so that the new epoch is not ignored.
     epoch = min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2)
     return max([epoch, *reused_epochs])
 
@@ -129,9 +130,9 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
         if is_timestamp_reliable:
             elapsed_s = now_unix_s - delta.pushed_at
         elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
-            # This push's epoch is far ahead of the count, but its real time is unknown. Count from its timestamp
-            # anyway, modulo about a year: the result is never negative, grows by 1 each second, and is the same for all
-            # writers.
+            # This push's epoch is far ahead of the count, so counting must go on from that epoch. Its timestamp is
+            # unreliable, and may even lie in the future. Use the timestamp anyway, but take the elapsed time modulo
+            # about a year. The result is never negative, grows by 1 each second, and is the same for all writers.
             elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
         else:
             continue

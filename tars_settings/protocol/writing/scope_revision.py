@@ -44,8 +44,9 @@ def unseen_epochs(journals: Collection[Journal], revision: int) -> set[int]:
     """Return the epochs of the pushes that a reader of *revision* may not have seen."""
     pushes = _list_pushes(journals, revision)
     late = _late_epochs(pushes)
-    # The revision tells how many late pushes the reader had seen, but not which ones. Unless the number accounts for
-    # all of them, each late push counts as unseen.
+    # A revision is the highest epoch plus the number of late pushes (those that a later epoch was chosen without
+    # knowing). With epoch 9 and two late pushes, a reader of revision 11 has seen both. A reader of revision 10 has
+    # seen one, but it could be either, so both count as unseen.
     has_all = not late or revision >= pushes[0].epoch + len(late)
     newer = {delta.epoch for journal in journals for delta in journal.deltas if delta.epoch > revision}
     return newer if has_all else newer.union(late)
@@ -59,8 +60,8 @@ def place_after(journals: Collection[Journal], delta: Delta) -> Delta:
     highest = last_epoch(journals)
     pushes = _list_pushes(journals, highest)
     epoch = max(delta.epoch, highest + len(_late_epochs(pushes)) + 1)
-    # Include the epochs that earlier deltas have already listed in `merged`. Compaction can drop those deltas, and the
-    # pushes that they listed would then count as late again.
+    # `merged` lists the pushes that arrived out of order and have since been seen. Repeat the epochs that earlier
+    # deltas have listed. Otherwise, once compaction drops those deltas, the listed pushes would count as unseen again.
     merged = sorted(set(_skipped_epochs(pushes)))[-MAX_MERGED:]
     return replace(delta, epoch=epoch, after=highest if highest < epoch - 1 else 0, merged=tuple(merged))
 
