@@ -44,9 +44,9 @@ def unseen_epochs(journals: Collection[Journal], revision: int) -> set[int]:
     """Return the epochs of the pushes that a reader of *revision* may not have seen."""
     pushes = _list_pushes(journals, revision)
     late = _late_epochs(pushes)
-    # A revision is the highest epoch plus the number of late pushes (those that a later epoch was chosen without
-    # knowing). With epoch 9 and two late pushes, a reader of revision 11 has seen both. A reader of revision 10 has
-    # seen one, but it could be either, so both count as unseen.
+    # A push is late if it arrives after one with the same or a higher epoch, as after a network partition. The revision
+    # is the highest epoch plus the number of late pushes. With epoch 9 and two late pushes, a reader of revision 11 has
+    # seen both. A reader of revision 10 has seen one, but it could be either, so both count as unseen.
     has_all = not late or revision >= pushes[0].epoch + len(late)
     newer = {delta.epoch for journal in journals for delta in journal.deltas if delta.epoch > revision}
     return newer if has_all else newer.union(late)
