@@ -89,8 +89,9 @@ def _library_frames(error: BaseException) -> set[FrameType]:
         is_library = False
         for frame, _ in walk_tb(cause.__traceback__):
             package = _package_of(frame)
-            # The traceback of a chained error starts in the frame that caught it, which may be a dependency's frame. If
-            # an outer error has shown that the library called that frame, it is the library's here too.
+            # Suppose that the library calls pydantic, which catches one error and raises another from it. The first
+            # error's traceback starts in pydantic, and does not show that the library was the caller. The second
+            # error's traceback does, and has already put that frame in `frames`.
             if package == "tars_settings" or frame in frames:
                 is_library = True
             elif package not in _DEPENDENCIES:

@@ -182,8 +182,8 @@ class FreshnessGuard:
                 if verdict is ProbeResult.STALE:
                     raise BrokerError(describe_stale(server))
                 return
-            # An earlier probe in this scope was delivered, and all servers share the ACLs. So the topic is not denied,
-            # and this server must be faulty.
+            # The probe's message has not arrived. An earlier probe in this scope did arrive, and all servers share the
+            # same ACLs. So no ACL denies the topic, and this server must be faulty.
             if scope == self._allowed:
                 raise BrokerError(f"{server} does not deliver new messages: check its log")
         self.unchecked = server

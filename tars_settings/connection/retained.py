@@ -57,8 +57,8 @@ def is_hidden_from_wildcard(connection: Connection, topic: str, wildcard: str) -
         while time.monotonic() < end_s:
             if read_retained(connection, topic, RETRY_S, wildcard=wildcard):
                 return False
-        # The wildcard returned nothing, but so would a denied read or a stalled link. Blame the wildcard only if the
-        # exact topic does return the message.
+        # The wildcard subscription has returned nothing. The cause could also be an ACL that denies the read, or a
+        # stalled link. So blame the wildcard only if a subscription to the exact topic returns the message.
         return read_retained(connection, topic) is not None
     finally:
         connection.publish(topic, b"")

@@ -32,8 +32,9 @@ class Saver:
     def save(self, save_handler: Callable[[], None], clock: Clock) -> None:
         """Persist the handler's state and the unsaved topics. A failure sets `problem` and schedules a retry."""
         problem = ""
-        # Save the handler's state before the topics. An operator's handler finds the pushes that its archive lacks by
-        # comparing with the stored messages, so those must still be the old ones.
+        # Save the handler's state before the topics. An operator's handler compares the new messages with the saved
+        # ones to find the pushes that it has yet to archive. If the topics were saved first, it would find no
+        # difference.
         for save in (save_handler, partial(self._save_topics, self._unsaved)):
             try:
                 save()

@@ -48,8 +48,9 @@ def compare_servers(
         latest.load(messages)
     if not any(_compare(messages, latest) for messages in held):
         return {}
-    # A difference may only be a push that is still being replicated, so wait and read again. Compare with `latest` from
-    # before the wait, because newer pushes may in turn still be on their way.
+    # A difference may only be a push that is still being replicated, so wait and read again. Do not update `latest`
+    # from the second read. A push that was made during the wait may not have reached every server either, and would
+    # cause a false alarm.
     time.sleep(REPLICATION_DELAY_S)
     held = _read_servers(servers, runtime, fleet_key, topics)
     gaps = {server: _compare(messages, latest) for server, messages in zip(servers, held, strict=True)}
@@ -75,8 +76,8 @@ def _read_servers(
             held.append(_read(connection, JournalStore(fleet_key, topics, ()), reads[connection]))
         readable = _readable_scopes(held, fleet_key, topics)
         for connection, messages in zip(connections, held, strict=True):
-            # Skip a server without a trust document. That message marks the end of a read, so this read would time out
-            # like the first one.
+            # Skip a server that has no trust document. `_read` waits for that document as the sign that all messages
+            # have arrived, so it would only time out again, as it did in the loop above.
             if topics.trust in messages:
                 store = JournalStore(fleet_key, topics, readable)
                 store.add(topics.trust, messages[topics.trust])

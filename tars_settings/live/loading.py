@@ -41,8 +41,9 @@ class LoadingRollouts:
             self._due = None
         elif self._is_triggered_by(old.settings, new.settings):
             loaded_ids = _rollout_ids(old)
-            # The call for the previous update has not ended, so its rollouts are not loaded yet either. Keep them due,
-            # because one call may cover both updates.
+            # Suppose that the previous update brought a rollout's values, and the callback has not finished loading
+            # them. That rollout is in `old`, but is not loaded. Keep waiting for it too, because the callback may load
+            # both updates in a single call.
             if self._due and not self._matches(loaded, self._due.settings):
                 loaded_ids -= self._due.rollout_ids
             self._due = _Due(new.settings, rollout_ids - loaded_ids)

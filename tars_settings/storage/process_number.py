@@ -114,7 +114,8 @@ class ProcessNumber:
 
         Returns None otherwise. Takes no lock.
         """
-        # If our lock file was deleted, another user may have created the directory again, so do not trust its files.
+        # If our lock file was deleted, its directory may have been deleted too, and created again by another user. So
+        # do not trust the other lock files in that directory.
         if self._path is None or self.is_deleted():
             return None
         try:

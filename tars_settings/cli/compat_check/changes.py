@@ -204,7 +204,8 @@ def _includes_option(new: Schema, old: Schema) -> bool:
     """Return whether one member of a union allows every value that another allows."""
     if new.type != old.type:
         return False
-    # Older versions of tars-settings never publish `OPEN_FORMAT`, so having it on one side only is no sign of a change.
+    # A class can have the format `OPEN_FORMAT` in the release, but not on workers whose older tars-settings never
+    # publishes that format. So if either side has `OPEN_FORMAT`, different formats do not show that the class changed.
     if new.format != old.format and OPEN_FORMAT not in (new.format, old.format):
         return False
     if new.pattern and new.pattern != old.pattern:

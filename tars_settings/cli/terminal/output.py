@@ -66,7 +66,8 @@ def show(result: Result, as_json: bool) -> None:
             _show_text(result)
         sys.stdout.flush()
     except BrokenPipeError:
-        # The reader has closed the pipe, as `head` does. That is no StorageError: `main` exits quietly.
+        # The program that reads the output has closed the pipe, as `head` does. Do not turn this error into a
+        # StorageError below, because `main` handles it by exiting quietly.
         raise
     except OSError as error:
         with suppress(OSError):

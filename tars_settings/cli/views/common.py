@@ -160,8 +160,8 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
     """Return a value that no longer applies and its replacement for `--json`, with secrets masked."""
 
     def mask(value: Any, source: Assignment) -> Any:
-        # `snapshot.mask` knows only the secret flags of values that are in effect. These two values may not be in
-        # effect, so check their own flags too.
+        # A pushed value can carry its own secret flag, but `snapshot.mask` sees that flag only while the value is in
+        # effect. The lost value and its replacement may not be in effect, so check their flags here.
         is_secret = lost.is_secret or source.is_secret
         return mask_value(snapshot.mask(lost.scope, {lost.key: value})[lost.key], is_secret)
 

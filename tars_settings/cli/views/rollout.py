@@ -84,7 +84,8 @@ def format_stages(
         elif stage.state in ("done", "aborted") and stage.scope in work_by_scope:
             progress = _format_tested(stage, rollout, work_by_scope[stage.scope])
         elif stage.state == "pending" and bake_left_s == 0:
-            # The current stage's bake time has ended, but this stage has not started and may never. So show no time.
+            # The running stage's bake time has ended, but this later stage has not started, and may never start. So do
+            # not show a start time.
             progress = styled("not started", look.text_style)
         else:
             progress = styled(_describe(stage, rollout, next_start_unix_s), look.text_style)

@@ -116,8 +116,9 @@ def with_assigned(
         return local, None
     model, extended = type(instance), replace(local, assigned=assigned)
     attempt = run_attempt(model, None, extended, built.assignments, {})
-    # At startup, also accept assigned values that are valid without the fleet's. The cached values that conflict with
-    # them are then rejected, like any invalid push.
+    # Suppose that the application has assigned a value before `join`, and a cached push conflicts with that value. At
+    # startup, the assigned value wins if it is valid without any pushed values. The cached push is then rejected, like
+    # any invalid push.
     without_fleet = run_attempt(model, None, extended, (), {}) if is_startup else None
     if attempt.error is None or (without_fleet and without_fleet.error is None):
         return extended, None
@@ -139,7 +140,8 @@ def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
-    # A validator can fail now although it passed before, as when a file has gone. The copy is then used instead.
+    # A validator that passed before can fail now, for example if it checks a file that has since been deleted. In that
+    # case, the snapshot holds `copy` as it is.
     with suppress(Exception):
         return build_snapshot(
             type(settings), local, provenance.assignments, carry_over_from=copy, purpose=Purpose.REPRODUCE
@@ -231,8 +233,9 @@ class _Update:
         self._copies[id(new)] = model
         self._planned.add(id(model))
         names = old_values.keys() | new_values.keys()
-        # As a shortcut, skip the values that are the same object in both snapshots, as most are. That is not safe if a
-        # push replaces a value that the application has assigned, which must then be overwritten.
+        # Most values are the same object in the old and the new snapshot, so skip them to save time.
+        # Skip nothing if a push replaces a value that the application has assigned. The application's object must then
+        # change even where the two snapshots agree.
         if not self._replaced:
             names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
 
@@ -272,8 +275,9 @@ class _Update:
         if not type(own) is type(seen) is type(before) is type(new):
             return
         if own is before or id(new) in self._copies or id(own) in self._planned:
-            # Do not keep this value: either it is shared with the old snapshot, which must not change, or it also
-            # occurs elsewhere in the settings, and has already been planned there.
+            # Do not update `own` in place in these cases:
+            # - The application shares `own` with the old snapshot, which must never change.
+            # - `own` or `new` also occurs elsewhere in the settings, and its update has already been planned there.
             return
 
         if has_type(new, (dict, list)):
@@ -294,14 +298,18 @@ class _Update:
 
     def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any, *, is_kept: bool) -> bool:
         if is_private(path[-1]) and path in self._recomputed:
-            # No setting explains why this private attribute differs. The application may only have used it, as by
-            # filling a queue. So keep the application's value if it shares that with the old snapshot, or if the new
-            # value is empty.
+            # This private attribute differs, but no changed setting explains why. It may be a queue that the
+            # application has filled, and replacing the queue would lose its items. So keep the application's value in
+            # two cases:
+            # - The value is a mutable object that the application shares with the old snapshot.
+            # - The new value is None or empty.
             is_shared = own is previous and not is_immutable(own)
             is_empty = value is None or (has_type(value, (dict, list, set)) and not value)
             if is_shared or is_empty:
                 return False
-        # `_updated` has no paths inside lists, where a kept model may be, so compare the two values directly.
+        # This attribute belongs to a model that `_keep_unchanged_models` has kept, possibly inside a list. `_updated`
+        # has no paths inside lists, so it cannot tell whether the attribute has changed. Compare the two values
+        # instead.
         if is_kept:
             is_reference = id(value) in self._copies
             return is_reference or not are_same(previous, value)
@@ -312,8 +320,9 @@ class _Update:
             self._reset_lazy_state(change)
         for change in self._changes:
             owner = type(change.model)
-            # Reset even a stale cached property that has no value yet. Another thread may be computing one from the old
-            # settings, and the reset makes `_assign` replace the `__dict__` that would receive it.
+            # Reset each outdated cached property, even one that has no value yet. Another thread may be computing that
+            # value from the old settings right now. The reset makes `_assign` replace `__dict__`, so that thread stores
+            # its outdated result in the discarded dict.
             for name in cached_property_names(change.model) - change.values.keys():
                 if is_cache_stale(owner, change.place.path, name, change.place.changed):
                     change.values[name] = MISSING

@@ -31,8 +31,8 @@ def read_at_join(model: type[Settings], instance: Settings | None) -> LocalValue
     earlier = local_values_of(instance)
     if earlier is None:
         return read_local_values(model, instance)
-    # Look for the files where they were found before. If none was found, search afresh, because the program may have
-    # changed to their directory since.
+    # The program may have changed its working directory since the `earlier` read. So if that read found files, such as
+    # `.env`, use the same locations. If it found none, search again: the files may be in the new directory.
     local = read_local_values(model, instance, earlier if earlier.files.locations else None)
     removed = _variable_names(earlier) - _variable_names(local)
     vanished = {}

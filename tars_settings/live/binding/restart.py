@@ -55,7 +55,8 @@ def _iter_changed_paths(
         return
     old_children = _find_children(old)
     new_children = _find_children(new)
-    # A value whose type has changed is compared as a whole. The root is exempt, because it has no key to report.
+    # If a value has changed its type, compare it as a whole, and not field by field. Never do that for the settings
+    # object itself (the empty path), because there would be no key to report.
     has_other_type = bool(path) and type(old) is not type(new)
     is_leaf = old_children is None or new_children is None or has_other_type
     if is_leaf and declared.is_restart_only:
@@ -63,7 +64,8 @@ def _iter_changed_paths(
             yield path
         return
 
-    # Look inside the value even if it is None before or after: a model that needs no restart can have fields that do.
+    # Suppose that an optional model `db` changes from None to a value. Even if `db` itself needs no restart, its field
+    # `db.port` may. So treat None as a model without fields, and go on to compare the fields.
     old_children = old_children or {}
     new_children = new_children or {}
     options = declared.options()
@@ -75,7 +77,8 @@ def _iter_changed_paths(
             if child.is_field:
                 yield changed_path
             elif path:
-                # Report the whole dict. Validation can rename its entries, so their names may not be the pushed ones.
+                # The changed value is inside a dict. Report the whole dict rather than the entry, because a validator
+                # can rename entries, and the operator would not recognise the new name.
                 yield path
             else:
                 # An extra field of the settings class is not inside any dict, so report its own name.

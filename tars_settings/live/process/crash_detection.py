@@ -55,8 +55,8 @@ def detect_ending(error: BaseException | None) -> Ending:
     """
     if crash := find_crash(error):
         return crash
-    # A cancellation or an `atexit` handler does not prove a clean exit. A crash elsewhere also cancels tasks, and also
-    # runs those handlers after the main thread has stopped.
+    # Do not report a clean exit if the task was cancelled, or if the main thread has stopped, as it has in an `atexit`
+    # handler. Both happen in a normal shutdown, but also after a crash elsewhere in the program.
     return UNCONFIRMED if is_cancellation(error) or not main_thread().is_alive() else CLEAN
 
 

@@ -101,8 +101,9 @@ class StatusReadBack:
             # This message may predate our latest status, so it does not show what the broker holds now.
             return None
         found = self._classify(status, self._published)
-        # With MQTT 3.1.1, the broker sends each of our statuses back, possibly after we have published the next one.
-        # Such an echo looks outdated, so leave the decision about a repair to the scheduled read-back.
+        # With MQTT 3.1.1, the broker sends each of our statuses back to us. Status 1 may come back after we have
+        # published status 2, and then looks as if the broker held an outdated status. If a read of the retained status
+        # is scheduled, let that read decide whether to publish our status again.
         may_be_echo = status is not None and status.run == self._published.run and self.next_s < math.inf
         if retained:
             self.cancel()
@@ -120,8 +121,10 @@ class StatusReadBack:
         if status.run == published.run:
             return Found.CURRENT if status == published else Found.OUTDATED
         previous, self._foreign = self._foreign, status
-        # A status from before our first one is normally an earlier process's. But a running process whose clock is
-        # behind looks the same, so also report a clash if that process has published again.
+        # Another process has published this status under our name.
+        # - If the status is at least as new as our first one, that process is running too, so the names clash.
+        # - If the status is older, it is normally a leftover of an earlier process. But it may come from a running
+        #   process whose clock is behind. So report a clash once the same process publishes another status.
         has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
         return Found.NAME_CLASH if has_advanced or status.at >= self._first_at else Found.OUTDATED
 

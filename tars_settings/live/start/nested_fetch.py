@@ -49,7 +49,8 @@ def share_fetch(model: type[S], arguments: Mapping[str, Any], load: Callable[[],
 
     with only_to_stderr():
         settings = load()
-    # If several threads are fetching the class, any of them may have logged the record, so each gets the object.
+    # A log filter has made this fetch, because an outer fetch has logged a record. If several threads are fetching the
+    # class, we cannot tell whose record it was. So share the object with every outer fetch that has the same arguments.
     for fetch in outer:
         if are_same(fetch.arguments, arguments):
             settings = _first_result(fetch, settings)

@@ -50,8 +50,9 @@ def write_command(
         commands.append(push)
     if changes.unset:
         unset = ["unset", shlex.quote(scope), *map(shlex.quote, changes.unset)]
-        # Run `push` before `unset`, so that nothing has changed if validation refuses the push. The exception is an
-        # unset at or above a pushed key: it must come first, or it would remove the pushed value.
+        # Normally, run `push` before `unset`, so that nothing has changed if validation refuses the push.
+        # But `unset audio` after a push of `audio.gain` would remove the pushed value. So if an unset key equals or
+        # contains a pushed key, run `unset` first.
         if any(is_at_or_above(unset_key, key) for unset_key, key in product(changes.unset, changes.values)):
             commands.insert(0, unset)
         else:
@@ -76,7 +77,7 @@ def _format_options(changes: Changes, *, force: bool) -> list[str]:
     options = []
     if changes.for_s:
         options += ["--for", format_exact_duration(changes.for_s)]
-    # Attach such a reason with `=`. As a separate word, the CLI would take it for an option.
+    # If the reason starts with `-`, write `--reason=TEXT`. As a separate word, the CLI would take it for an option.
     if changes.reason.startswith("-"):
         options.append(f"--reason={shlex.quote(changes.reason)}")
     elif changes.reason:
