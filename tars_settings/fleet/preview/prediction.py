@@ -91,7 +91,8 @@ class Prediction:
         for key in known:
             causes += self._find_local_causes(key)
 
-        # If a cause already says that a key does not get the new value, report no rejection or deviation for that key.
+        # Collect the keys that are already known not to get the new value, such as one that the environment overrides.
+        # The checks below skip them, so that the preview gives no second reason for the same key.
         explained = KeySet([*map(view.own_name, unknown), *self._names_with(KEEPING_KINDS, causes)])
         for key in known:
             causes += self._find_rejections(key, explained)
@@ -115,8 +116,9 @@ class Prediction:
         """Yield the scopes that override the pushed keys."""
         view = self._contested
         accepted = view.infer_shadows(self._scope, keys, view.accepted_index)
-        # With each push, a worker retries the changes that it has rejected. If they become valid, they can add or
-        # remove an override, so find the overrides both without those changes and with them.
+        # With each push, a worker retries the changes that it has rejected. So this push may make a rejected change in
+        # another scope valid, and thereby add or remove an override. Find the overrides for both outcomes: without the
+        # rejected changes (`accepted`), and with them (`retried`).
         retried = view.infer_shadows(self._scope, keys, view.pushed_index) if view.has_rejections else accepted
         for key in keys:
             yield from self._describe_override(key, accepted.get(key, []), retried.get(key, []))
@@ -191,7 +193,8 @@ class Prediction:
         causes += self._find_replaced(leaves)
         hidden = KeySet(cause.key for cause in causes if cause.kind == "hidden")
         for cause in causes:
-            # This local value takes precedence over pushes, so the worker already uses it and needs no restart.
+            # The worker's local value already takes precedence over the pushed one. Removing the pushed value changes
+            # nothing, so report no restart for this key.
             if cause.kind == "local" and self._before.overriding_source(cause.key):
                 hidden.add(cause.key)
         for setting in _restart_only(self._schemas, name):
@@ -219,8 +222,9 @@ class Prediction:
         is_hidden = is_hidden_now or any(part.local for part in parts)
         if is_hidden:
             yield Cause("hidden", key, local.source if local else "")
-        # Pushing a whole dict also changes the entries that it omits, and the worker may set those locally. So a key
-        # inside a pushed dict gets `merged` even if it is already reported as `hidden`.
+        # `merged` warns that a local source sets entries of the same dict. For a single pushed key that is already
+        # `hidden`, that adds nothing. But a push of a whole dict also changes the entries that it omits, and the worker
+        # may set those locally, so warn in that case anyway.
         if local and (is_in_object or not is_hidden):
             yield Cause("merged", local.key, local.source)
 

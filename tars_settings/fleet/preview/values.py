@@ -43,8 +43,9 @@ class ScopeValues:
             self._add_setting(known, self._settings[key])
 
         # Add the pushed values that fit no setting, such as null in place of a nested model, so that the diff shows
-        # them. Skip one class's own name for a shared field: `known` already has its value, which a later push to the
-        # shared name may have replaced.
+        # them.
+        # Suppose that several classes share the field `port`, and one of them also calls it `REDIS_PORT`. Skip a push
+        # to `REDIS_PORT` here: `known` already has the right value, which may come from a later push to `port`.
         under_own_names = {name: value for name, value in self._pushed.items() if application.field_of(name) == name}
         self._values = overlay(known, under_own_names)
 
@@ -171,8 +172,11 @@ class Outcome:
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         name = view.own_name(key)
-        # Use the worker's own classes if it has another name for the key. Otherwise, never use them for `_all`: that
-        # diff shows no default where services disagree, and each service's default would look like a deviation.
+        # Choose the classes that supply the worker's defaults:
+        # - Normally, use the worker's own classes, if it has reported them.
+        # - For a push to `_all`, use the same classes as the diff. If services have different defaults, the diff shows
+        #   none, so each worker's own default would be reported as differing from the diff.
+        # - If the worker has another name for the key, use its own classes even for `_all`.
         is_own = name != key or (view.application.is_known and self.scope != ALL)
         return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(name), [name])
 

@@ -40,7 +40,8 @@ def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: It
     for worker in workers:
         if worker.is_online:
             online_names.add(worker.name)
-            # If this process left and has reconnected, its current status replaces the one with which it left.
+            # This process may have lost its connection and reconnected. Forget that departure, or its callbacks would
+            # be listed as interrupted.
             gone.pop((worker.name, worker.status.run), None)
             failed += select(worker, worker.status.failed)
             running += select(worker, worker.status.running)
@@ -48,13 +49,13 @@ def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: It
         if departure.crash:
             # `add_acknowledgements` already lists the crash as a failure, so skip the calls of this process.
             continue
-        # When a pool recycles a process, its unfinished callback does not count as interrupted: the other processes of
-        # the pool run the same callback, and report on it.
+        # A pool, such as gunicorn's, may stop one process cleanly while the host's other processes stay online. Do not
+        # list the stopped process's callback as interrupted: the others run the same callback, and report on it.
         is_recycled = departure.is_clean and departure.is_host_online
         if not is_recycled:
             interrupted += select(departure.worker, departure.worker.status.running)
-        # If a new process is online under the same name, ignore the old one's failures: the restart may have fixed
-        # them.
+        # List the failed callbacks of a departed process only if no new process has taken over its worker name. A
+        # restart may have fixed the failure.
         if departure.worker.name not in online_names:
             failed += select(departure.worker, departure.worker.status.failed)
     return Calls(_sort(failed), _sort(running), _sort(interrupted))
@@ -73,8 +74,8 @@ def update_calls(result: PushResult, latest: PushResult) -> PushResult:
     loading = {call.worker for call in result.running}
     failed = tuple(failure for failure in latest.failed if failure.worker in loading)
     failed_names = {failure.worker for failure in failed}
-    # A worker whose status is stale or older than the push has not said how its callback ended, so that callback stays
-    # in `running`.
+    # A worker in `waiting` or `offline` may no longer list its callback, although it has not said how the callback
+    # ended. Keep that callback in `running`, or it would look as if it had succeeded.
     unheard = {*latest.waiting, *latest.offline} - {call.worker for call in latest._interrupted} - failed_names
     return replace(
         result,

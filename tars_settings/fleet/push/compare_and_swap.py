@@ -92,8 +92,8 @@ def find_rivals(
         # needs, and the search below would hold it for longer.
         return NO_RIVALS
 
-    # The store may already have discarded our push in favour of a later one. Add a stand-in journal for it, so that its
-    # position among the other pushes can still be computed.
+    # If a later push has superseded ours, the store may already have discarded our journal. `Twins` needs a journal
+    # that contains our push to rank it among the others, so add a stand-in.
     received = [Journal(SignedLine("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own_position = (push.epoch, writer_id, Twins(journals, received).number(writer_id, push))
     earlier = []
@@ -112,8 +112,9 @@ def find_rivals(
         replaced = _find_replacing(push, later, unaware=())
         return Rivals(replaced=replaced, overwritten=(), conflicts=_writers(concurrent))
 
-    # A compare-and-swap also conflicts with pushes at other epochs: earlier ones that our writer had not seen
-    # (`missed`), and later ones whose writers had not seen ours (`unaware`).
+    # Besides the pushes at our own epoch, a compare-and-swap conflicts with two more kinds:
+    # - `missed`: earlier pushes that we had not seen when we pushed.
+    # - `unaware`: later pushes whose writers had not seen ours.
     missed = _unknown_among(effective(earlier), known_identities)
     unaware = _unknown_among(_made_without_seeing(push, later, (*journals, *received)), known_identities)
     return Rivals(
@@ -160,8 +161,9 @@ def _find_overwritten(push: Delta, missed: Iterable[Assignment]) -> tuple[Assign
     for assignment in missed:
         if not keys.overlaps(assignment.key):
             continue
-        # A push with `expect_epoch` has a nonce. For such a push, an equal value is a conflict too: if two writers both
-        # increment a counter from 1 to 2, one increment is lost.
+        # Normally, only a different value counts as overwritten.
+        # With `expect_epoch`, which gives the push a nonce, an equal value counts too: if two writers both increment a
+        # counter from 1 to 2, one increment is lost.
         if push.nonce or not _is_same(assignment, push):
             overwritten.append(assignment)
     return tuple(overwritten)

@@ -106,8 +106,9 @@ class Publisher:
         with exclusive(self._lock_path, TIMEOUT_S):
             self._read_earlier_pushes(scope, signer.key_id)
             recording = Recording(self._observer.store.topics.journal(scope, signer.key_id))
-            # Take one snapshot for both the conflict checks and the new epoch. Start recording under the same lock, so
-            # that any push which the snapshot lacks is noticed as concurrent.
+            # The conflict checks and the new epoch below must use the same snapshot. Start recording the messages on
+            # our journal's topic under the same lock, so that a concurrent push cannot slip in between the snapshot and
+            # the recording.
             with self._client.signal.lock:
                 self._observer.recordings.add(recording)
                 pushes = self._observer.snapshot().pushes
@@ -116,12 +117,12 @@ class Publisher:
             store = pushes.store
             journals, topics = store.journals(scope), store.topics
             repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
-            # A scope without journals looks new. But if the broker had lost the trust document, it may have lost this
-            # scope's journals too, so treat the scope as repaired.
+            # `repaired` holds the topics that the broker had lost. A scope without journals is usually new. But if the
+            # broker had lost the trust document, it may have lost all journals of this scope too, so count that loss.
             if not journals:
                 repaired |= self._repaired_topics & {topics.trust}
-            # If the broker had lost messages, never skip the push as a duplicate: workers may hold a later push that
-            # this host has not seen.
+            # A push that repeats our latest one is normally skipped. Never skip it if the broker had lost messages:
+            # workers may hold a later push that this host has not seen, and the repeat must replace that push.
             last = None if repaired else _find_duplicate(store, scope, signer.key_id, delta)
             if last and not self._observer.snapshot().is_worth_repeating(scope, last):
                 return PendingPush(self._observer, signer, scope, last), True

@@ -54,7 +54,8 @@ def end_stages(
         except BrokerError as error:
             failures.append((scope, error))
         except PushError as error:
-            # The error is no failure if the stage has ended anyway, as when another operator has just rolled it back.
+            # Report the error only if the stage's values are still in effect. Another operator may have just rolled
+            # them back.
             if _in_effect(session.snapshot(scope), scope, epoch):
                 failures.append((scope, error))
     return failures

@@ -79,8 +79,8 @@ class Runner:
         pipeline, plan, values = self._pipeline, self._plan, self._plan.changes.values
         if not plan.force:
             self._session.require_snapshot(plan.service)
-        # Check against the schemas only. Workers validate the values before each later stage, so only the first group
-        # gets values that no worker has validated.
+        # Check the values against the schemas only, without asking workers. Pre-flight validation runs later, before
+        # each stage except the first.
         promotion = pipeline.plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
         snapshot = self._session.snapshot(plan.service)
@@ -89,7 +89,8 @@ class Runner:
         if not would_change(snapshot, plan.service, values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
-        # Try signing only if there is a writer key, so that users without one can still preview a rollout.
+        # Check that the writer key may sign each push. Skip that for a user without a writer key, who can still preview
+        # the rollout.
         if pipeline.config.writer_key:
             pipeline.try_signing(promotion)
             for stage, scope in enumerate(plan.scopes):

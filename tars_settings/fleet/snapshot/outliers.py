@@ -42,8 +42,10 @@ class ScopeUsage:
         self._views = views
         self._inherited = inherited
         self._classes = classes
-        # Group the views that report the same, and note for each key which views override it. If a thousand workers
-        # each override one key, one view per group is then enough to examine any other key.
+        # A view stands for workers that hold the same values. Suppose that a thousand workers each override a different
+        # key, which makes a thousand views. To avoid examining them all for every key, build two indexes:
+        # - `alike` groups the views whose workers report the same state, so that one view can stand for its group.
+        # - `_overridden` has, for each key, the views that override it and so must be examined separately.
         alike = defaultdict[Hashable, list[WorkerView]](list)
         self._overridden = defaultdict[str, dict[WorkerView, None]](dict)
         for view in views:
@@ -158,8 +160,10 @@ class ScopeUsage:
         if self._has_shown_value(holding, shown):
             return None
 
-        # The worker has another default than the one shown. If its class declares the same default, another scope is
-        # the cause: a push there can create the model around the setting, or empty a dict.
+        # The worker's value differs from the one shown, although no scope overrides it. Usually, its class has
+        # another default.
+        # If its class has the same default, blame a push to another of its scopes. For example, a group's push of
+        # `audio.gain` can create the optional model `audio`, which gives `audio.rate` a value too.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
         own = view.application.classes.settings.get(key)
         usual = self._classes.settings.get(key)
