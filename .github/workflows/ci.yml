@@ -2,7 +2,9 @@ name: CI
 
 on:
   push:
+    branches: ["**"] # For a tag, release.yml calls this workflow, which would otherwise run twice.
   pull_request:
+  workflow_call:
   # The library relies on internals of pydantic, so a new release of it can break unchanged code.
   # Nothing is cached or locked: every run installs the newest dependencies.
   schedule:
