@@ -35,7 +35,7 @@ def test_dist_refuses_a_bad_address_and_builds_nothing(tmp_path, arguments):
 @pytest.mark.parametrize("ending", ["", "/", ".git"])
 def test_dist_accepts_an_address_from_a_browser_or_from_git(ending):
     parse_repository = runpy.run_path(str(DIST))["parse_repository"]
-    assert parse_repository(f"https://github.com/an-example/tars.py{ending}") == "an-example/tars.py"
+    assert parse_repository(f"https://github.com/an-example/tars.settings{ending}") == "an-example/tars.settings"
 
 
 @pytest.mark.parametrize(
