@@ -114,8 +114,8 @@ class ProcessNumber:
 
         Returns None otherwise. Takes no lock.
         """
-        # If our lock file was deleted, its directory may have been deleted too, and created again by another user. So
-        # do not trust the other lock files in that directory.
+        # If our lock file was deleted, another user may have recreated the directory. The lock file of number 1 could
+        # then be that user's, so do not trust it.
         if self._path is None or self.is_deleted():
             return None
         try:

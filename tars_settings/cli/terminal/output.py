@@ -60,7 +60,7 @@ def show(result: Result, as_json: bool) -> None:
     """Print a result. Raises StorageError if stdout cannot be written, for example on a full disk."""
     try:
         if as_json:
-            # `json.dumps` escapes control characters, so this output is safe for a terminal without `printable`.
+            # Control characters could manipulate the terminal, but `json.dumps` already escapes them.
             write(json.dumps(result.data, default=_to_plain))
         else:
             _show_text(result)

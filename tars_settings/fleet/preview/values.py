@@ -42,11 +42,10 @@ class ScopeValues:
         for key in sorted(self._settings):
             self._add_setting(known, self._settings[key])
 
-        # Add the pushed values that fit no setting, such as null in place of a nested model, so that the diff shows
-        # them.
-        # Suppose that several classes share the field `port`, and one of them also calls it `REDIS_PORT`. Skip a push
-        # to `REDIS_PORT` here: `known` already has the right value, which may come from a later push to `port`.
+        # Skip a value that was pushed under a field's second name, such as `REDIS_PORT` for `port`. `known` already has
+        # the field's value, which may come from a later push to `port`.
         under_own_names = {name: value for name, value in self._pushed.items() if application.field_of(name) == name}
+        # Add the pushed values that fit no setting, such as null in place of a nested model, so the diff shows them.
         self._values = overlay(known, under_own_names)
 
     def _add_setting(self, known: dict[str, Any], setting: Setting) -> None:
@@ -144,7 +143,7 @@ class Outcome:
 
         *explained* are the keys to skip, under the worker's own names.
         """
-        # The old and new values, cached by field so that they are not rebuilt for each entry of a dict.
+        # Cache the worker's old and new values by top-level field, so that a dict is built once, not for each entry.
         by_field: dict[object, tuple[ScopeValues, ScopeValues]] = {}
         for key in self.differences:
             name = before.own_name(key)
@@ -172,11 +171,9 @@ class Outcome:
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         name = view.own_name(key)
-        # Choose the classes that supply the worker's defaults:
-        # - Normally, use the worker's own classes, if it has reported them.
-        # - For a push to `_all`, use the same classes as the diff. If services have different defaults, the diff shows
-        #   none, so each worker's own default would be reported as differing from the diff.
-        # - If the worker has another name for the key, use its own classes even for `_all`.
+        # Take the defaults from the worker's own classes if they are known, but not for a push to `_all`. There, the
+        # diff omits defaults on which services disagree, so every worker would seem to deviate from the diff.
+        # A worker that has another name for the key always uses its own classes.
         is_own = name != key or (view.application.is_known and self.scope != ALL)
         return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(name), [name])
 

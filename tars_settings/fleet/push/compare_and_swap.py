@@ -92,8 +92,8 @@ def find_rivals(
         # needs, and the search below would hold it for longer.
         return NO_RIVALS
 
-    # If a later push has superseded ours, the store may already have discarded our journal. `Twins` needs a journal
-    # that contains our push to rank it among the others, so add a stand-in.
+    # Pushes with the same writer and epoch are ordered by `Twins`, which looks for them in the journals. Add a stand-in
+    # journal with our push, because the store may have discarded the real one after a later push.
     received = [Journal(SignedLine("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own_position = (push.epoch, writer_id, Twins(journals, received).number(writer_id, push))
     earlier = []

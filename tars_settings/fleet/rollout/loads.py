@@ -124,8 +124,8 @@ class Loads:
             if not host.ended.issuperset(process.running):
                 host.awaits_successor = True
         else:
-            # The host's last process has exited. If it ran a callback, that callback may have exited on purpose, so
-            # that a new process starts with the values. Wait for that new process.
+            # The host's last process has exited, perhaps because a callback restarts it to apply the values. So if it
+            # ran a callback, make the stage wait for a new process on this host.
             # Do not wait for a pod: its replacement has another instance name, so this host never returns.
             will_return = process.has_run_callback and not is_pod(worker)
             self._hosts[worker.instance] = _Host(awaits_successor=will_return)

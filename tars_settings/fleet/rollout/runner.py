@@ -79,8 +79,7 @@ class Runner:
         pipeline, plan, values = self._pipeline, self._plan, self._plan.changes.values
         if not plan.force:
             self._session.require_snapshot(plan.service)
-        # Check the values against the schemas only, without asking workers. Pre-flight validation runs later, before
-        # each stage except the first.
+        # Check the values against the schemas only. Workers validate them later, while the rollout runs.
         promotion = pipeline.plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
         snapshot = self._session.snapshot(plan.service)
@@ -137,7 +136,8 @@ class Runner:
             problems = self._canaries.watch(self._plan.bake_s, self._report_bake)
             self._update_running()
             if self._work != earlier_work:
-                # Report the new counts now, so that a display has them before it moves on to the next stage's push.
+                # Report this stage's final counts of work, such as requests, before the display moves on to the next
+                # push.
                 self._report(None)
             if problems:
                 return problems

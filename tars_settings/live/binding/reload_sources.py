@@ -105,7 +105,8 @@ def _restore(model: type[BaseModel], local: LocalValues, earlier: Mapping[str, M
     vanished = {}
     stronger: dict[str, Any] = {}
     is_above_fleet = True
-    # The sources come in order of precedence, so `stronger` holds the values that override the current source.
+    # `stronger` collects the values of the sources visited so far, which take precedence over the current source. A
+    # restored value must not replace one of those.
     for source, present in local.by_source.items():
         if source == _FLEET:
             is_above_fleet = False

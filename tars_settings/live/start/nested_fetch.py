@@ -49,8 +49,9 @@ def share_fetch(model: type[S], arguments: Mapping[str, Any], load: Callable[[],
 
     with only_to_stderr():
         settings = load()
-    # A log filter has made this fetch, because an outer fetch has logged a record. If several threads are fetching the
-    # class, we cannot tell whose record it was. So share the object with every outer fetch that has the same arguments.
+    # A log filter has called `fetch` while another `fetch` of this class was logging. Both must return one object, or
+    # the filter could cache a different object than the application joins. We cannot tell which of the `outer` fetches
+    # was logging, so share with all that have the same arguments.
     for fetch in outer:
         if are_same(fetch.arguments, arguments):
             settings = _first_result(fetch, settings)
