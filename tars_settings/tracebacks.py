@@ -89,9 +89,8 @@ def _library_frames(error: BaseException) -> set[FrameType]:
         is_library = False
         for frame, _ in walk_tb(cause.__traceback__):
             package = _package_of(frame)
-            # Suppose that the library calls pydantic, which catches one error and raises another from it. The first
-            # error's traceback starts in pydantic, and does not show that the library was the caller. The second
-            # error's traceback does, and has already put that frame in `frames`.
+            # A frame that is already in `frames` is the library's too. If we call pydantic and it raises one error from
+            # another, only the outer error's traceback shows that we were the caller.
             if package == "tars_settings" or frame in frames:
                 is_library = True
             elif package not in _DEPENDENCIES:

@@ -122,8 +122,8 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
     if isinstance(value, str):
         return _parse_string(parts, value, has_parser=has_parser)
 
-    # Choose the schemas for an item that has no declared type. If workers define the setting, use `_ANY`. An empty list
-    # means that no worker defines the setting, and makes the parser guess the item's type.
+    # An empty list of schemas makes the parser guess a value's type, which is meant only for an unknown setting. So
+    # give the untyped items of a known setting the schema `_ANY`.
     untyped = [_ANY] if parts else []
     if isinstance(value, list):
         items = []
@@ -191,8 +191,8 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
         decoded = match_choices(parts, _decode(text))
 
     is_null = decoded is None or _means_none(options, text)
-    # A custom parser on the whole setting may give the text `null` its own meaning, so return None only without one.
-    # Ignore a parser on a union member: in `Type | None`, pydantic never passes None to the parser of `Type`.
+    # If the whole setting has a custom parser, leave `null` to that parser, which may give it another meaning.
+    # A parser on `Type` in `Type | None` does not count, because pydantic never passes None to it.
     if is_null and not any(part.parser for part in parts):
         return None
     has_custom_parser = parsers != {""}
@@ -227,8 +227,8 @@ def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> 
         with suppress(ValueError):
             return _normalize(candidate, validator.convert(candidate))
 
-    # No interpretation is valid, so pick the one with the most helpful error, which is the last shorthand. For `1,x` as
-    # a list of integers, its error names the item `x`, instead of saying "not a list".
+    # No candidate is valid. Prefer the last one, because it is the most specific: `1,x` split into a list gives an
+    # error about the item `x`, whereas the plain string gives only "not a list".
     last = candidates[-1]
     return decoded if last == text else last
 

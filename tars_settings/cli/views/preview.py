@@ -78,7 +78,8 @@ def _whole_values(
         if key in current:
             present = current[key]
         else:
-            # The key is a nested model or a dict entry, not a setting, so show the settings below or above it.
+            # The key is not a setting itself. For a nested model such as `audio`, show the settings inside it. For a
+            # dict entry such as `limits.ann`, show the whole dict.
             present = {other: value for other, value in current.items() if overlap(other, key)}
         described.append({"key": key, "present": present, "new": new.get(key), "is_unset": key not in new})
     return described

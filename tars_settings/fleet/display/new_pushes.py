@@ -33,9 +33,8 @@ class NewPushes:
             pushes = [push for push in self._list_pushes(snapshot) if not push.is_revoked]
         new = [push for push in pushes if _identify(push) not in self._seen]
         if is_trust_new:
-            # Remember only the current state of each push. Suppose that a push applied, was revoked, and is now
-            # re-signed by `keys revoke --since`. If its first state were still in `_seen`, its return would not be
-            # reported.
+            # `_seen` has separate entries for a push and for its revocation. Drop the outdated entries, or a revoked
+            # push that `keys revoke --since` has restored would count as already seen.
             self._seen.clear()
         self._seen.update(map(_identify, pushes))
         return News(new, snapshot)

@@ -65,7 +65,7 @@ def _describe_remedy(note: Note, worker: Worker) -> str:
         return f"Check the deployment's pods, their network and their logs. {if_retired}"
     if is_frozen(worker.status):
         text = "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
-        # A pod that runs with `TARS_SETTINGS_FOLLOW=no` does not report its exit, so it may be long gone. For a pod,
+        # Pods are disposable, and one with `TARS_SETTINGS_FOLLOW=no` does not report its exit. It may be long gone, so
         # also say how to remove it from the list of workers.
         return f"{text}. {if_retired}" if is_pod(worker) else text
     # The only problem that an exited worker can have is the exception that ended it, so give advice on a crash.

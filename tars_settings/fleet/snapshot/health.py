@@ -34,9 +34,8 @@ def _find_sync_problem(worker: Worker, store: JournalStore, now_unix_s: float) -
     if not worker.is_online:
         return None
     if store.cipher.read_key_id not in worker.status.read_keys:
-        # The worker does not have the current fleet key. If it reports that problem itself, add no second note.
-        # Problems have no codes, so compare their text. If another release words the problem differently, the only harm
-        # is that it is listed twice.
+        # The worker lacks the current fleet key. Add a note only if the worker does not report that itself, or the
+        # problem would be listed twice. Problems have no codes, so compare their text.
         own_reports = {KEY_ROTATED, foreign_trust(store.topics.trust)}
         return Note(worker.name, "old key") if own_reports.isdisjoint(worker.status.problems) else None
     if worker.status.state == "catching up":

@@ -117,7 +117,7 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     shown, others = _choose_columns(find_differing(snapshot, service, cohorts), unhealthy)
     columns = [column.held for column in shown]
 
-    # This sum can exceed `total`, because a worker has a mark in the row of each of its groups.
+    # The table draws a health mark for each worker in each of its groups, so this sum can exceed `total`.
     appearances = sum(map(_count_members, members_by_row.values()))
     per_mark = max(1, math.ceil(appearances / MAX_MARKS))
     rows = [_build_row(label, members, columns, per_mark) for label, members in members_by_row.items()]
@@ -199,7 +199,8 @@ def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
 def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
     rows = defaultdict[_Label, _Members](list)
     for cohort in cohorts:
-        # Read the groups from the status. `group_scopes` omits a group that has the same name as the worker.
+        # Do not use `group_scopes`. It omits a group that has the same name as the worker, which would then be missing
+        # from that group's row.
         names = dict.fromkeys(filter(is_name, cohort.first.status.groups))
         labels = [_Label("group", name=name, scope=f"{service}@{name}") for name in names]
         if not labels:
@@ -230,7 +231,8 @@ def _build_row(
 
 
 def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Marks:
-    # Rounded up, so that one unhealthy worker among thousands still has a mark.
+    # The page draws one health mark for every `per_mark` workers. Round up, so that a single unhealthy worker among
+    # thousands is still visible.
     names = sorted(it.name for it in workers) if per_mark == 1 else [""] * math.ceil(len(workers) / per_mark)
     return Marks(health, len(workers), names)
 
