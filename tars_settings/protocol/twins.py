@@ -100,8 +100,8 @@ def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
         if len(set(present)) > 1:
             compared.update(present)
         elif present[0] in compared:
-            # Suppose that an earlier version of the journals held the pushes A and B, in that order, and compaction has
-            # since dropped B. Seeing A alone says nothing about the order, so do not move A behind B.
+            # This push is alone here, but an earlier version has already ordered it against others, which compaction
+            # has since dropped. Keep that order: the loop below would move the push to the end.
             continue
         for number in present:
             order = [*(other for other in order if other != number), number]

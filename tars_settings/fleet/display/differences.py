@@ -224,7 +224,7 @@ def _compare_lists(place: _Place, old: _Value, new: _Value) -> Iterator[Differen
                 yield Difference(item.key, item.label, "moved", path=item.path, old=old_item.shown, moved_to=new_index)
             yield from _compare(item, old_item, new_item)
         elif new_index is not None:
-            # The item was added, so it has no old index. All other items are labelled by their place in the old list.
+            # Items are normally labelled by their place in the old list. An added item has none, so use its new place.
             yield from _compare(place.item(new_index, new_names), _ABSENT, new_item)
 
 
@@ -254,8 +254,8 @@ def _pair_items(old: Sequence[str], new: Sequence[str], *, by_name: bool) -> Ite
         for i in old_gap:
             if i in moves:
                 yield _ItemPair(old_index=i, new_index=moves[i], is_moved=True)
-        # `kept` holds the items that are in both lists, one after each run of unmatched items except the last. Equal
-        # names do not mean equal content, so yield these items for comparison too.
+        # Also yield the matched item that follows this gap: it has the same name in both lists, but its content may
+        # have changed.
         if by_name and gap_index < len(kept):
             i, j = kept[gap_index]
             yield _ItemPair(old_index=i, new_index=j)

@@ -74,8 +74,8 @@ def update_calls(result: PushResult, latest: PushResult) -> PushResult:
     loading = {call.worker for call in result.running}
     failed = tuple(failure for failure in latest.failed if failure.worker in loading)
     failed_names = {failure.worker for failure in failed}
-    # A worker in `waiting` or `offline` may no longer list its callback, although it has not said how the callback
-    # ended. Keep that callback in `running`, or it would look as if it had succeeded.
+    # If a worker has gone silent, the outcome of its callback is unknown. Keep that callback in `running`, or it would
+    # look as if it had succeeded.
     unheard = {*latest.waiting, *latest.offline} - {call.worker for call in latest._interrupted} - failed_names
     return replace(
         result,

@@ -40,7 +40,8 @@ def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
     keys = []
     for path in _iter_changed_paths(root, old, new, path=(), assigned=new.__provenance__.pinned):
         field_name, *rest = path
-        # Report the field under each name that operators know it by, such as its environment variable.
+        # If several classes share this field name but read different variables, operators see one setting per variable.
+        # Report those settings instead of the field name.
         aliases = [name for name, part in schema.properties.items() if part.common == field_name]
         for name in aliases or [field_name]:
             keys.append(join_names((name, *rest)))
@@ -55,8 +56,8 @@ def _iter_changed_paths(
         return
     old_children = _find_children(old)
     new_children = _find_children(new)
-    # If a value has changed its type, compare it as a whole, and not field by field. Never do that for the settings
-    # object itself (the empty path), because there would be no key to report.
+    # If a value has changed its type, equal fields do not make it the same value, so compare it as a whole. The
+    # settings object itself (the empty path) is exempt, because it has no key under which to report a change.
     has_other_type = bool(path) and type(old) is not type(new)
     is_leaf = old_children is None or new_children is None or has_other_type
     if is_leaf and declared.is_restart_only:
@@ -81,7 +82,7 @@ def _iter_changed_paths(
                 # can rename entries, and the operator would not recognise the new name.
                 yield path
             else:
-                # An extra field of the settings class is not inside any dict, so report its own name.
+                # This is an undeclared top-level field (`extra="allow"`). No dict encloses it, so report its name.
                 yield (name,)
 
 

@@ -66,9 +66,9 @@ def _with_markers(entry: StoredDelta, first_epochs: Mapping[str, int]) -> list[S
             if first_epoch is not None and first_epoch <= delta.epoch:
                 needs_marker.add(key)
         elif key < ENTRY:
-            # A marker such as `_entry.QUOTAS` makes version 0.4.0 remove the entries of the dict `QUOTAS`. That version
-            # applies a delta's keys alphabetically, so it would set this entry first, and the marker would then remove
-            # it. Put the marker into an earlier delta instead.
+            # Version 0.4.0 applies a delta's keys alphabetically, so this entry of a dict such as `QUOTAS` comes before
+            # `_entry.QUOTAS`, the marker that clears the dict. The marker would delete the new entry, so it must go
+            # into an earlier delta.
             above_early_entries.update(keys_above(key))
 
     result = []
@@ -164,7 +164,8 @@ def values_of_old_worker(
             journal_key = to_journal_key(key)
             is_replaced = later.is_replaced(journal_key, 0, is_temporary)
             later.add(journal_key, 0, is_temporary)
-            # A key that still starts with `_entry.` is one that the old version cannot decode, so it names no setting.
+            # Also skip a key that the old version could not decode, which leaves its `_entry.` prefix in place. Such a
+            # key matches no setting there.
             if is_ended or is_replaced or key.startswith(ENTRY):
                 continue
             value = delta.values.get(key, UNSET)

@@ -73,8 +73,8 @@ def prune(
             continue
         last_old_epoch = delta.epoch
         dropped = set(superseded)
-        # Also drop redundant unsets, such as `audio.gain` in a delta that unsets `audio`. A temporary delta keeps them,
-        # because version 0.4.0 needs them to remove the entries of a temporarily replaced dict (K2).
+        # Also drop redundant unsets, such as `audio.gain` in a delta that unsets `audio`. Keep them in a temporary
+        # delta, or workers of version 0.4.0 would keep the old entries of a dict that the delta replaces (K2).
         if not delta.for_s:
             dropped.update(set(delta.keys).difference(delta.essential_keys))
         if dropped.issuperset(delta.keys):
