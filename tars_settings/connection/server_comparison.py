@@ -48,9 +48,8 @@ def compare_servers(
         latest.load(messages)
     if not any(_compare(messages, latest) for messages in held):
         return {}
-    # A difference may only be a push that is still being replicated, so wait and read again. Do not update `latest`
-    # from the second read. A push that was made during the wait may not have reached every server either, and would
-    # cause a false alarm.
+    # A server may only be slow to replicate a push, so wait and read again. Compare with the same `latest` as before,
+    # or a push made during the wait could cause a false alarm.
     time.sleep(REPLICATION_DELAY_S)
     held = _read_servers(servers, runtime, fleet_key, topics)
     gaps = {server: _compare(messages, latest) for server, messages in zip(servers, held, strict=True)}
@@ -131,7 +130,7 @@ def _compare(messages: Messages, latest: JournalStore) -> Gaps:
     store.load(messages)
 
     def is_behind(topic: str) -> bool:
-        # `load` has already added this message. Adding it again changes nothing, but returns the IDs of its lines.
+        # `load` has already added this message, but returns no line IDs. Add the message again only to get them.
         line_ids = store.add(topic, messages.get(topic, b""))
         return lacks_lines(store, topic, {topic: line_ids})
 

@@ -204,8 +204,8 @@ def _includes_option(new: Schema, old: Schema) -> bool:
     """Return whether one member of a union allows every value that another allows."""
     if new.type != old.type:
         return False
-    # A class can have the format `OPEN_FORMAT` in the release, but not on workers whose older tars-settings never
-    # publishes that format. So if either side has `OPEN_FORMAT`, different formats do not show that the class changed.
+    # Older versions of tars-settings never publish `OPEN_FORMAT`, so an unchanged class can have that format in one
+    # schema and not in the other. Ignore that difference.
     if new.format != old.format and OPEN_FORMAT not in (new.format, old.format):
         return False
     if new.pattern and new.pattern != old.pattern:

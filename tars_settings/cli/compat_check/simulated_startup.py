@@ -152,8 +152,8 @@ def dry_run(
     named = use_field_names(model, resolve_shared_names(model, assignments))
     with _as_on_worker(model, keyed):
         known = _read_sources(release, keyed)
-        # This loop cannot run for ever. Each retry either uses up one of the made-up values that stand in for those
-        # that the worker did not disclose, or exempts one more field from validation.
+        # This loop ends, because each retry uses up one of a setting's few placeholders, or exempts one more setting
+        # from validation.
         while True:
             local = substitutes.fill_in(known)
             resolver = _Resolver(model, local, substitutes.exempted_values)
@@ -228,9 +228,8 @@ def _variables_from(source: str, keyed: Sequence[tuple[str, LocalInput]]) -> dic
         if new_key and local.value is UNSET:
             # The worker did not disclose this value, so `_Substitutes` supplies a placeholder instead.
             continue
-        # Skip an environment variable that is a setting neither in the release nor in the running class. Keep one that
-        # only the running class reads. If the release has removed `db.port`, `DB__PORT` still reaches the model `db`,
-        # which may forbid extra fields.
+        # Skip an environment variable only if neither the new class nor the running class has a setting for it. One for
+        # a removed setting still matters: `DB__PORT` reaches the model `db`, which may forbid extra fields.
         if source == ENVIRONMENT and not new_key and not local.key:
             continue
         variables[local.variable] = "unknown" if local.value is UNSET else str(local.value)

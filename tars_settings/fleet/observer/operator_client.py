@@ -182,7 +182,8 @@ class OperatorClient(Client):
             if not (self.tolerates_drops and self._wildcards.suspects_full_queue):
                 raise
             self.report_dropped_messages()
-            # Read again. The client now skips the wildcards, whose messages overfilled the broker's queue.
+            # The wildcards' messages have overfilled the broker's queue. The call above has stopped the client from
+            # requesting them again, so a second read can succeed.
             self._read(timeout_s, (), max_duration_s, is_retried=is_retried)
         if self._count_short_reads():
             self.report_dropped_messages()
@@ -200,8 +201,8 @@ class OperatorClient(Client):
         """Block until the broker has resent the messages of some of the handler's wildcards. Raises BrokerError."""
         with self.signal.lock:
             self.send(_WildcardsRequested(tuple(wildcards)))
-            # Of the exact topics, read only the trust document. The journals would compete with the wildcards' messages
-            # for room in the broker's queue.
+            # Name only the trust document. By default the read also requests every journal, and those would take up the
+            # room in the broker's queue that the wildcards' messages need.
             self._read(timeout_s, (self.peer.store.topics.trust,), MAX_DURATION_S, is_retried=True, quiet_s=quiet_s)
             if self._count_short_reads():
                 self.catch_up(timeout_s)
@@ -232,9 +233,9 @@ class OperatorClient(Client):
         transport, topics = self.transport, self.peer.store.topics
         self.read_again([topics.journal("+", "+")], timeout_s, LONG_QUIET_S if self.is_broker_late else 0)
         has_waited = self.peer.last_quiet_s >= LONG_QUIET_S
-        # To detect dropped messages, request the trust document through a wildcard, and expect it to arrive. Skip that
-        # test if no wildcard has returned anything: on some brokers, such as RabbitMQ, a wildcard subscription never
-        # returns retained messages.
+        # Request the trust document through a wildcard, as a probe: if it does not arrive, the broker is dropping
+        # messages. Skip the probe if no wildcard has returned anything, because on brokers such as RabbitMQ it would
+        # always fail.
         expects_marker = self._wildcards.found_count > 0 and self.peer.is_stored(topics.trust)
         if expects_marker and not self._read_marker(timeout_s) and self.transport is transport:
             raise BrokerError(DROPPED_MESSAGES)
@@ -354,7 +355,7 @@ class OperatorClient(Client):
 
     def write(self, topic: str, lines: Sequence[SignedLine]) -> None:
         """Publish a topic's lines after this process has signed one, and read them back to confirm (W5)."""
-        # After a new trust document, read all topics (R5). Otherwise, read back only the written topic.
+        # A new trust document can change which journals are valid, so read all topics again after it (R5).
         is_trust = topic == self.peer.store.topics.trust
         self.send(Written(topic, tuple(lines)), CatchUpRequested(() if is_trust else (topic,)))
 
@@ -474,12 +475,12 @@ class OperatorClient(Client):
                 self._handler.receive(message)
             case Flush() if self._subscriptions:
                 for topic in filter(self._may_subscribe, self._handler.optional_topics()):
-                    # Any subscription makes mosquitto send the retained messages that it is holding back. This topic
-                    # has no retained message of its own, so nothing extra arrives.
+                    # After its socket was full, mosquitto holds back retained messages until the next subscription. So
+                    # subscribe to a topic that has no retained message of its own, only to release them.
                     self._subscriptions.connection.subscribe([topic])
             case Reconnect(cause):
-                # Hold the lock until `skip_backoff` has cleared `connect_problem`. A caller in `catch_up` that saw the
-                # problem in between would give up.
+                # Handling the disconnect sets `connect_problem`, and `skip_backoff` clears it. Hold the lock across
+                # both, or a thread that waits in `catch_up` could see the problem and give up.
                 with self.signal.lock:
                     super()._handle(cause)
                     self.skip_backoff()

@@ -40,13 +40,13 @@ class StatusAges:
 
     def record(self, topic: str, at: int, now: Now, skew_s: float) -> bool:
         """Watch the status of an online worker whose clock is *skew_s* ahead. Return whether it is already stale."""
-        # If the worker's clock lags, its statuses look older than they are, so subtract the lag. Do not correct for a
-        # clock that ran ahead: it may have been set right since, and the correction would make new statuses look old.
+        # A worker's lagging clock makes its statuses look older than they are, so subtract the lag from their age. Add
+        # nothing for a clock that was ahead: if it has been corrected since, fresh statuses would look stale.
         lag_s = max(0.0, -skew_s)
         written_s = now.s - max(0.0, now.unix_s - at - lag_s)
         recent = self._written_s.setdefault(topic, {})
-        # If this status has arrived before, there are two estimates of when it was written. Keep the earlier time. That
-        # is not always the first estimate, because the monotonic clock may stop while this host is suspended.
+        # A status that arrives again must not look fresher than before, so keep the earlier of the two times. The new
+        # time can be the earlier one, because the monotonic clock may stop while this host is suspended.
         written_s = min(written_s, recent.pop(at, math.inf))
         recent[at] = written_s
         if len(recent) > MAX_REMEMBERED:

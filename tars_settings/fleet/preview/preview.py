@@ -75,8 +75,8 @@ def with_plans(snapshot: FleetSnapshot, plans: Iterable[PlannedPush]) -> FleetSn
 def _list_assignments(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Assignment]:
     """Return the assignments that workers would read from a push."""
     scope, delta = plan.scope, plan.delta
-    # An assignment with `is_secret` is masked as a whole. For a secret that the snapshot already knows, it can do
-    # better, and mask only the secret field of a nested model. So set `is_secret` only for new secrets.
+    # `is_secret` masks a whole value, even a model with just one secret field. So set it only for new secrets. The
+    # snapshot already masks the known ones, field by field.
     new_secrets = KeySet(set(delta.secret) - snapshot.secret_keys(scope, delta.secret))
     return [
         Assignment(
