@@ -32,9 +32,8 @@ class Saver:
     def save(self, save_handler: Callable[[], None], clock: Clock) -> None:
         """Persist the handler's state and the unsaved topics. A failure sets `problem` and schedules a retry."""
         problem = ""
-        # Save the handler's state before the topics. An operator's handler compares the new messages with the saved
-        # ones to find the pushes that it has yet to archive. If the topics were saved first, it would find no
-        # difference.
+        # Call `save_handler` before saving the topics. On an operator's host, it finds the pushes to archive by
+        # comparing the new messages with the saved topics, and would find none once those are overwritten.
         for save in (save_handler, partial(self._save_topics, self._unsaved)):
             try:
                 save()

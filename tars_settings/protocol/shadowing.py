@@ -79,12 +79,11 @@ def _find_winners(
     if contradicting:
         return contradicting
     if adding:
-        # The stronger scopes contradict no value, but one of them has replaced a single value with a dict. For example,
-        # this scope sets `audio=null`, and a stronger one sets `audio.gain=1`.
+        # No value is contradicted, so blame the assignments that added entries. They have turned a single value into a
+        # dict, as a stronger `audio.gain=1` does with this scope's `audio=null`.
         return adding
-    # The key has no value any more, so `origins` cannot say who overrode it. Suppose that this scope sets `audio.gain`,
-    # a stronger scope sets `audio=null`, and a still stronger one sets `audio={"rate": 2}`. Return every stronger
-    # assignment that sets the key, or something above or below it.
+    # The key itself has been erased, as `audio.gain` is by a stronger `audio=null`, and `origins` does not show by
+    # whom. So blame every stronger assignment that sets the key, or something above or below it.
     return [other for other in stronger if overlap(other.key, shadowed.key) and not other.is_unset]
 
 
@@ -105,8 +104,8 @@ def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]
     if not removed:
         return False
     kept = _set_keys(others, key)
-    # Suppose that a scope has set the whole dict, as in `quotas={"a": 1}`. That push also says that there is no entry
-    # `b`. The last line compares only the entries that were set, and would miss a conflict over `b`.
+    # Assume a conflict if a scope has set the whole dict. `quotas={"a": 1}` also says that there is no entry `b`, so it
+    # conflicts with `quotas.b`, which a comparison of single entries would miss.
     if any(is_at_or_above(other, key) for other in (*removed, *kept)):
         return False
     return not any(overlap(one, other) for one, other in product(removed, kept))

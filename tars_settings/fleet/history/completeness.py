@@ -54,8 +54,8 @@ class _Writer:
         self._ends = list(accumulate((journal.last_epoch for journal in journals), max))
         whole: set[int] = set()
         partial: set[int] = set()
-        # A delta can be in several journals, and compaction may have cut keys from its later copies. `without_repeats`
-        # keeps the last copy that it is given, so pass the least compacted journal last.
+        # Reverse the journals, so that the least compacted one comes last. `without_repeats` keeps only the last copy
+        # of a repeated delta, and a copy from a more compacted journal could count as partial.
         for journal in without_repeats(journals[::-1]):
             for delta in journal.deltas:
                 if delta.epoch > journal.complete_since:

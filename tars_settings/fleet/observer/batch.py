@@ -71,7 +71,8 @@ def _find_unretained(client: OperatorClient, cipher: Cipher, batch: Batch) -> Me
         retained_ids = {topic: store.add(topic, retained)}
         has_read_key = cipher.find_read_key(topic, retained) == cipher.read_key_id
         if not has_read_key or lacks_lines(store, topic, retained_ids):
-            # If the writer has been removed meanwhile, the store has no lines, so send the original message again.
+            # The store drops a journal if its writer has lost access meanwhile. In that case, send the original message
+            # again rather than an empty journal.
             lines = store.lines(topic)
             unretained[topic] = cipher.encrypt(topic, join_lines(lines)) if lines else sent
     return unretained

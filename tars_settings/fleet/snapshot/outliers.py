@@ -42,10 +42,9 @@ class ScopeUsage:
         self._views = views
         self._inherited = inherited
         self._classes = classes
-        # A view stands for workers that hold the same values. Suppose that a thousand workers each override a different
-        # key, which makes a thousand views. To avoid examining them all for every key, build two indexes:
-        # - `alike` groups the views whose workers report the same state, so that one view can stand for its group.
-        # - `_overridden` has, for each key, the views that override it and so must be examined separately.
+        # A fleet can have a thousand views (sets of workers with the same values), too many to examine for every key.
+        # So group the views that report the same state in `alike`, where one can stand for its group. `_overridden`
+        # lists, by key, the exceptions: views that override the key.
         alike = defaultdict[Hashable, list[WorkerView]](list)
         self._overridden = defaultdict[str, dict[WorkerView, None]](dict)
         for view in views:
@@ -108,7 +107,8 @@ class ScopeUsage:
             if self._rejects_shown_value(holding):
                 rejecting += views
             if not views[0].is_synced:
-                # `_find_unconfirmed` lists these workers as `pending`, so do not count them under a second reason.
+                # These workers still lack some pushes. `_find_unconfirmed` below lists them as `pending` outliers, so
+                # giving them a cause here would list them twice.
                 continue
             cause = self.compare(holding, setting)
             if cause:
@@ -160,10 +160,8 @@ class ScopeUsage:
         if self._has_shown_value(holding, shown):
             return None
 
-        # The worker's value differs from the one shown, although no scope overrides it. Usually, its class has
-        # another default.
-        # If its class has the same default, blame a push to another of its scopes. For example, a group's push of
-        # `audio.gain` can create the optional model `audio`, which gives `audio.rate` a value too.
+        # No scope overrides this key, yet the value differs. If the defaults are equal too, blame a push to a related
+        # key: a group's `audio.gain` can create the optional model `audio`, and so set `audio.rate`.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
         own = view.application.classes.settings.get(key)
         usual = self._classes.settings.get(key)

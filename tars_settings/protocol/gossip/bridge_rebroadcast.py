@@ -171,14 +171,13 @@ class Rebroadcasts:
                 self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
         elif topic in self._schedule.topics:
             self._schedule.cancel(topic, now_s)
-            # `cancel` does nothing during the first half of the delay. Clear `has_changed` only if the rebroadcast
-            # really was cancelled.
+            # Another peer has published the topic, so this peer need not. But `cancel` ignores a message that comes too
+            # early. The rebroadcast then stays, and must keep `has_changed`, its exemption from the rate limit.
             if topic not in self._schedule.topics:
                 state.has_changed = False
         elif stamp is None and not state.has_answered_unstamped and not state.lacks_room:
-            # This message has no stamp (the field that identifies a rebroadcast). It may be an old message that a
-            # bridge has replayed, or another peer's rebroadcast. Answer only the first unstamped message with a
-            # rebroadcast, or peers could answer each other forever.
+            # Rebroadcast, because a message without a stamp may be an old one that a bridge has replayed. Do so only
+            # once: it may also be another peer's rebroadcast, and two peers could answer each other forever.
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
 
@@ -205,9 +204,9 @@ class Rebroadcasts:
             state = self._topics[topic]
             wait_s = 0.0 if state.has_changed else state.stamp.wait_s(now.unix_s)
             if wait_s:
-                # The rate limit allows this rebroadcast in `wait_s` seconds. From then on, another peer's rebroadcast
-                # should cancel it. `plan` ignores cancellations during the first half of its delay, so start the delay
-                # earlier by that half.
+                # Postpone the rebroadcast until the rate limit allows it. A planned rebroadcast cannot be cancelled in
+                # the first half of its delay, so start the delay that much earlier. Another peer's rebroadcast can then
+                # cancel this one as soon as `wait_s` is over.
                 self._schedule.plan(topic, now.s + wait_s - PRECAUTION_DELAY_S / 2, PRECAUTION_DELAY_S)
             else:
                 state.has_changed = False
