@@ -41,9 +41,8 @@ class LoadingRollouts:
             self._due = None
         elif self._is_triggered_by(old.settings, new.settings):
             loaded_ids = _rollout_ids(old)
-            # Suppose that the previous update brought a rollout's values, and the callback has not finished loading
-            # them. That rollout is in `old`, but is not loaded. Keep waiting for it too, because the callback may load
-            # both updates in a single call.
+            # A rollout in `old` normally counts as loaded. But if the callback has not finished with the previous
+            # update, that update's rollouts are still loading, so keep waiting for them too.
             if self._due and not self._matches(loaded, self._due.settings):
                 loaded_ids -= self._due.rollout_ids
             self._due = _Due(new.settings, rollout_ids - loaded_ids)

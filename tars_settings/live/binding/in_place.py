@@ -93,7 +93,8 @@ def update_instance(
                 model, local, assignments, previous, last_known_good, carry_over_from=before.settings
             )
     if snapshot is None or snapshot.settings is before.settings:
-        # The application has assigned nothing, or no new settings can be built with what it has assigned.
+        # Build without assigned values if there are none, or if the build above has failed. A failed build either
+        # raises or falls back to the previous settings object.
         if local.assigned:
             problem = _CONFLICT
         local = replace(local, assigned={})
@@ -116,9 +117,8 @@ def with_assigned(
         return local, None
     model, extended = type(instance), replace(local, assigned=assigned)
     attempt = run_attempt(model, None, extended, built.assignments, {})
-    # Suppose that the application has assigned a value before `join`, and a cached push conflicts with that value. At
-    # startup, the assigned value wins if it is valid without any pushed values. The cached push is then rejected, like
-    # any invalid push.
+    # Suppose that the application has assigned `low = 8` before `join`, and a cached push sets `high = 5`, which
+    # conflicts. At startup the assigned value wins and the push is rejected, so also validate without any pushes.
     without_fleet = run_attempt(model, None, extended, (), {}) if is_startup else None
     if attempt.error is None or (without_fleet and without_fleet.error is None):
         return extended, None
@@ -233,14 +233,14 @@ class _Update:
         self._copies[id(new)] = model
         self._planned.add(id(model))
         names = old_values.keys() | new_values.keys()
-        # Most values are the same object in the old and the new snapshot, so skip them to save time.
-        # Skip nothing if a push replaces a value that the application has assigned. The application's object must then
-        # change even where the two snapshots agree.
+        # To save time, skip the values that are the same object in both snapshots. That is unsafe if a push replaces a
+        # value that the application has assigned: both snapshots may hold 5, while the application's object holds 8.
         if not self._replaced:
             names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
 
         changes = {}
-        # Fields first, so that a private attribute that refers to a field gets that field's copy.
+        # The application's object gets copies of the new values. Copy fields before private attributes, so that after
+        # `self._hosts = self.hosts` in a validator, both names still refer to one list.
         for name in sorted(names, key=is_private):
             child_path = (*place.path, name)
             own_value = own_values.get(name)
@@ -259,7 +259,8 @@ class _Update:
 
         for name in cached_names(new):
             cached = vars(new)[name]
-            # This cached property was computed while the new snapshot was validated, so take its fresh result.
+            # If the new snapshot has another result for this cached property than the old one, the result was computed
+            # while the new values were validated. It is up to date, so give it to the application's object too.
             if cached is not getattr(before, "__dict__", {}).get(name):
                 changes[name] = cached
                 place.changed.add((*place.path, name))
@@ -275,9 +276,9 @@ class _Update:
         if not type(own) is type(seen) is type(before) is type(new):
             return
         if own is before or id(new) in self._copies or id(own) in self._planned:
-            # Do not update `own` in place in these cases:
-            # - The application shares `own` with the old snapshot, which must never change.
-            # - `own` or `new` also occurs elsewhere in the settings, and its update has already been planned there.
+            # Never update `own` in place if the old snapshot shares it, because snapshots must not change. Also stop if
+            # `own` or `new` was already planned under another path, because a second plan could conflict with the
+            # first.
             return
 
         if has_type(new, (dict, list)):
@@ -298,18 +299,15 @@ class _Update:
 
     def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any, *, is_kept: bool) -> bool:
         if is_private(path[-1]) and path in self._recomputed:
-            # This private attribute differs, but no changed setting explains why. It may be a queue that the
-            # application has filled, and replacing the queue would lose its items. So keep the application's value in
-            # two cases:
-            # - The value is a mutable object that the application shares with the old snapshot.
-            # - The new value is None or empty.
+            # No changed setting explains why this private attribute differs, so it may be state of the application,
+            # such as a queue. Keep it if the application may have modified the old object in place (`is_shared`), or if
+            # the new value is only a blank initial value (`is_empty`). Replacing it would lose that state.
             is_shared = own is previous and not is_immutable(own)
             is_empty = value is None or (has_type(value, (dict, list, set)) and not value)
             if is_shared or is_empty:
                 return False
-        # This attribute belongs to a model that `_keep_unchanged_models` has kept, possibly inside a list. `_updated`
-        # has no paths inside lists, so it cannot tell whether the attribute has changed. Compare the two values
-        # instead.
+        # `is_kept` means that this attribute's model is reused inside a list or dict that is being replaced. The
+        # changed paths in `_updated` do not reach inside lists, so compare the old and the new value directly.
         if is_kept:
             is_reference = id(value) in self._copies
             return is_reference or not are_same(previous, value)
@@ -320,9 +318,9 @@ class _Update:
             self._reset_lazy_state(change)
         for change in self._changes:
             owner = type(change.model)
-            # Reset each outdated cached property, even one that has no value yet. Another thread may be computing that
-            # value from the old settings right now. The reset makes `_assign` replace `__dict__`, so that thread stores
-            # its outdated result in the discarded dict.
+            # Delete each outdated cached property, even one that has no value yet: another thread may be computing it
+            # from the old settings. `_assign` deletes by replacing the model's `__dict__`, so that thread's result
+            # lands in the discarded dict.
             for name in cached_property_names(change.model) - change.values.keys():
                 if is_cache_stale(owner, change.place.path, name, change.place.changed):
                     change.values[name] = MISSING

@@ -98,12 +98,13 @@ class StatusReadBack:
     def on_received(self, status: Status | None, *, retained: bool) -> Found | None:
         """Classify a message on the status topic, and request a repair if needed. Return None if it proves nothing."""
         if self._published is None or (retained and not self._is_reading):
-            # This message may predate our latest status, so it does not show what the broker holds now.
+            # Ignore any message before our first status, and a retained message that no read-back has requested. Both
+            # may predate our latest status, and would cause a needless repair.
             return None
         found = self._classify(status, self._published)
-        # With MQTT 3.1.1, the broker sends each of our statuses back to us. Status 1 may come back after we have
-        # published status 2, and then looks as if the broker held an outdated status. If a read of the retained status
-        # is scheduled, let that read decide whether to publish our status again.
+        # With MQTT 3.1.1, the broker echoes our statuses, and a delayed echo of an earlier one looks as if the broker
+        # had lost the latest. So if a read-back of the retained status is scheduled, leave the decision to repair to
+        # it.
         may_be_echo = status is not None and status.run == self._published.run and self.next_s < math.inf
         if retained:
             self.cancel()
@@ -121,10 +122,9 @@ class StatusReadBack:
         if status.run == published.run:
             return Found.CURRENT if status == published else Found.OUTDATED
         previous, self._foreign = self._foreign, status
-        # Another process has published this status under our name.
-        # - If the status is at least as new as our first one, that process is running too, so the names clash.
-        # - If the status is older, it is normally a leftover of an earlier process. But it may come from a running
-        #   process whose clock is behind. So report a clash once the same process publishes another status.
+        # Another process has published this status under our name. That is a clash only if the process is still
+        # running. It counts as running if the status is no older than our first one. Its clock may be behind, so it
+        # also counts as running once it publishes a second status.
         has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
         return Found.NAME_CLASH if has_advanced or status.at >= self._first_at else Found.OUTDATED
 

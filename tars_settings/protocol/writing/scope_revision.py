@@ -44,9 +44,8 @@ def unseen_epochs(journals: Collection[Journal], revision: int) -> set[int]:
     """Return the epochs of the pushes that a reader of *revision* may not have seen."""
     pushes = _list_pushes(journals, revision)
     late = _late_epochs(pushes)
-    # A push is late if it arrives after one with the same or a higher epoch, as after a network partition. The revision
-    # is the highest epoch plus the number of late pushes. With epoch 9 and two late pushes, a reader of revision 11 has
-    # seen both. A reader of revision 10 has seen one, but it could be either, so both count as unseen.
+    # A revision is the highest epoch plus the number of late pushes, which are those that arrived out of order. So it
+    # shows how many late pushes the reader has seen, but not which. Unless it has seen all, count all as unseen.
     has_all = not late or revision >= pushes[0].epoch + len(late)
     newer = {delta.epoch for journal in journals for delta in journal.deltas if delta.epoch > revision}
     return newer if has_all else newer.union(late)
@@ -60,8 +59,8 @@ def place_after(journals: Collection[Journal], delta: Delta) -> Delta:
     highest = last_epoch(journals)
     pushes = _list_pushes(journals, highest)
     epoch = max(delta.epoch, highest + len(_late_epochs(pushes)) + 1)
-    # `merged` lists the pushes that arrived out of order and have since been seen. Repeat the epochs that earlier
-    # deltas have listed. Otherwise, once compaction drops those deltas, the listed pushes would count as unseen again.
+    # A compare-and-swap treats a push that arrived out of order as unseen until some delta lists it in `merged`. List
+    # even the pushes that earlier deltas have listed, because compaction may drop those deltas.
     merged = sorted(set(_skipped_epochs(pushes)))[-MAX_MERGED:]
     return replace(delta, epoch=epoch, after=highest if highest < epoch - 1 else 0, merged=tuple(merged))
 
