@@ -66,8 +66,8 @@ class Handshake:
     def wrap_socket(self, sock: socket.socket, **_options: Any) -> ssl.SSLSocket:
         """Return a TLS socket that has sent and verified the host name. Blocks for the handshake."""
         sock.settimeout(self._timeout_s)
-        # Subclass the socket class of this very context, and not `ssl.SSLSocket`. gevent may replace the context and
-        # socket classes at any time, and a context can create only its own kind of socket.
+        # To record TLS refusals, subclass this context's own socket class, and not `ssl.SSLSocket`. gevent may have
+        # replaced `ssl.SSLSocket` since, and a context can create only its own kind of socket.
         socket_class: type = type(self._context).sslsocket_class
         self._context.sslsocket_class = _with_refusal(socket_class)
         self._socket = self._context.wrap_socket(sock, server_hostname=self._host)

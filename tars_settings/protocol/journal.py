@@ -95,9 +95,8 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
     Without it, two hosts that both raise a counter from 4 to 5 could sign identical deltas, and both report success.
     """
-    # Older versions apply a delta whatever its `rollback` and `rollout` fields hold. If this version rejected a delta
-    # for a malformed field, workers would disagree. So both fields accept any JSON, and the module `reasons` parses
-    # them.
+    # `rollback` and `rollout` accept any JSON, because older versions apply a delta whatever these fields hold. If this
+    # version rejected a malformed one, old and new workers would run different values.
     rollback: Raw = ABSENT
     """`{"undo": N}` if the push undoes the one with epoch N, or `{"to": N}` if it restores the state after it (W7)."""
     rollout: Raw = ABSENT
@@ -200,9 +199,8 @@ class Journal(Struct, frozen=True, dict=True):
 
     def has_lone_surrogate_in(self, text: bytes) -> bool:
         """Return whether the delta with this JSON contains a lone surrogate. Readers do not apply such a delta (J2)."""
-        # A lone surrogate is half of a UTF-16 pair. `parse_journal` flags each one by putting the byte `MARK` into the
-        # delta's JSON. Finding that byte is not proof, because a writer can also put it into a field that the parser
-        # skips. So also require that `parse_journal` has flagged this journal.
+        # `parse_journal` marks each lone surrogate (half of a UTF-16 pair) with the byte `MARK`. Check the journal's
+        # flag too, because a writer could have put that byte into the JSON itself.
         return self.has_lone_surrogate and MARK in text
 
     @cached_property
@@ -269,13 +267,14 @@ class Journal(Struct, frozen=True, dict=True):
         Keys are compared as they are stored, so that peers of all versions keep the same journals.
         """
         if self.line.version > other.line.version or self.has_lone_surrogate > other.has_lone_surrogate:
-            # Keep *other*, because some older versions can read it but cannot read this journal.
+            # This journal has a newer format or a lone surrogate (half of a UTF-16 pair), so some older versions skip
+            # it. They still need *other*.
             return False
         missing = other.deltas_by_text.keys() - self.deltas_by_text.keys()
         return all(self._replaces(text, other.deltas_by_text[text]) for text in missing)
 
     def _replaces(self, text: bytes, delta: Delta | None) -> bool:
-        # This version cannot interpret the delta, but a newer one may, so the delta never counts as replaced.
+        # None is a delta that this version cannot parse. A newer version may apply it, so it must be kept.
         if delta is None:
             return False
         keys = stored_keys(text, delta)
@@ -314,9 +313,8 @@ def parse_journal(
     if signed is None:
         return None
     body = parse_json(signed.body, JournalBody)
-    # A lone surrogate (half of a UTF-16 pair) in one delta makes the parser reject the whole journal. So after a
-    # failure, replace the backslash of each lone surrogate with the byte `MARK`, and parse again. If the journal has
-    # some other defect, the second attempt fails too.
+    # A lone surrogate (half of a UTF-16 pair) in one delta makes the parser reject the whole journal. Mark the
+    # surrogates and parse again, so that only the deltas that contain one are skipped.
     has_lone_surrogate = body is None
     if has_lone_surrogate:
         body = parse_json(mark_lone_surrogates(signed.body), JournalBody)
@@ -362,8 +360,8 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     """Parse a delta. Return None if it is void: a field is missing or mistyped, or a key invalid or repeated (J2)."""
     text = bytes(data)
     delta = parse_json(data, Delta)
-    # The byte `MARK` shows that the delta has a lone surrogate (half of a UTF-16 pair). Workers do not apply this
-    # delta, but parse it anyway to learn its keys. Otherwise no later push could replace the delta.
+    # `MARK` stands for a lone surrogate (half of a UTF-16 pair), which makes the JSON invalid. Workers skip such a
+    # delta, but parse it anyway: a later push can replace the delta only if its keys are known.
     if delta is None and MARK in text:
         delta = parse_json(replace_marks(text), Delta)
     if delta is None or _repeats_a_key(delta) or not all(map(is_key, delta.keys)):
@@ -408,9 +406,8 @@ def _markers_in(stored: Delta) -> list[str]:
 
     A marker only lets a journal replace older journals that have entries of that dict (K2).
     """
-    # Non-ASCII keys need a second test. The marker of `a.küche` is `_entry.a._k_C3_BCche`, which looks like an encoded
-    # dict entry, so `is_marker` misses it. Count that key as a marker if the delta unsets it, and also contains the
-    # plain key `a.küche`.
+    # `is_marker` misses the marker of a non-ASCII key: `_entry.a._k_C3_BCche`, the marker of `a.küche`, looks like a
+    # dict entry. Recognise such a marker by its context: the delta unsets it, and also contains `a.küche` itself.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
     escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
     return [key for key in stored.keys if is_marker(key) or key in escaped]
@@ -472,10 +469,9 @@ def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
     A covered journal is discarded. Of two that cover each other, the one with the higher id stays (J4). Of the rest,
     the 16 with the highest epochs stay, or fewer if they do not fit in one message (J5).
     """
-    # Two copies of one journal can have different signatures. Sort the copies, so that every reader keeps the same one.
-    # An attacker can also alter a copy's format version, which is not signed. The dict key includes the version, so
-    # that the altered copy cannot displace the original.
+    # Copies of one journal can have different signatures. Sort them, so that every reader keeps the same copy.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
+    # The format version is not signed. Keep one copy per version, or a tampered copy could displace the original.
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
     kept = []
     for journal in candidates:

@@ -134,18 +134,14 @@ class TemporaryValues:
         The span is empty once the monotonic clock shows that the whole TTL has elapsed.
         """
         if now.s < arrival.s + period.for_s:
-            # Suppose that a value is pushed at 12:00 for ten minutes, and the wall clock jumps to 13:00 a minute later.
-            # The value expires, although the monotonic clock has counted only one minute. If the wall clock is then
-            # corrected to any time before 12:10, the value has expired early.
+            # The TTL has not really elapsed, so a wrong wall clock has expired the value. For a value pushed at 12:00
+            # for ten minutes, that shows once the clock is corrected to any time before 12:10.
             return _EarlySpan(end_unix_s=ends_at(period))
         if now.s >= self._loaded_s + period.for_s:
             return _EarlySpan()
-        # The value arrived before this process started, so `load` has estimated its age from the wall clock. If that
-        # clock was wrong at the start, the value has expired too soon. For a push at 12:00 with a TTL of ten minutes,
-        # that shows once the clock reads between 12:00 and 12:10.
-        # - Before 12:00, the clock is still wrong, so it proves nothing.
-        # - A clock that always lags may have recorded the arrival at 11:55. The span then ends at 12:05, because the
-        #   value has had its full ten minutes by then.
+        # The value arrived before this process started, so its age was estimated from a wall clock that may have been
+        # wrong. A value pushed at 12:00 for ten minutes has expired early if the clock now reads 12:00 to 12:10.
+        # A clock that always lags may have recorded the arrival at 11:55. The ten minutes then end at 12:05.
         end_unix_s = min(ends_at(period), arrival.unix_s + period.for_s)
         return _EarlySpan(period.at, end_unix_s - _ROUNDING_S)
 

@@ -37,17 +37,16 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
     """Return the plans in the order of publishing. Pass *plans* sorted from the widest scope to the narrowest."""
     old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
     by_scope = {plan.scope: plan for plan in plans}
-    # Pushes are sorted by rank, which is a tuple. Normally, push number 2 has the rank `(2, inf)`. A push that must go
-    # just before it gets a rank such as `(2, 1, -3, inf)`. That sorts before `(2, inf)` because any number is less than
-    # infinity, and still after `(1, inf)`.
+    # A rank is a sort key. It is a tuple that ends in `inf`, so that a push can be inserted just before another: `(2,
+    # 1, -3, inf)` sorts between `(1, inf)` and `(2, inf)`.
     ranks: dict[str, tuple[float, ...]] = {}
     for number, plan in enumerate(plans):
         above = snapshot.scopes_above(plan.scope)
         wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
         if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
-            # This push must go just before `successor`, a push to a wider scope. If several pushes must go before the
-            # same successor, `len(above)` puts wider scopes first, and `-number` reverses the order of equally wide
-            # ones.
+            # Insert this push just before `successor`. Among the pushes inserted there, `len(above)` puts wider scopes
+            # first. `-number` puts the group with higher precedence first, so that a worker in two groups never briefly
+            # gets the other group's value.
             ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
         else:
             ranks[plan.scope] = (number, math.inf)
@@ -127,9 +126,9 @@ def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> 
         return True
     if earlier[_Passing.VALUE]:
         return False
-    # Suppose that a service sets `tls.cert`, and one of its groups sets `tls.port`. The group's part of `tls` does not
-    # work without the service's part. So when `tls` is removed, the group's push goes first. When `tls` is added, the
-    # group's push goes last.
+    # Suppose that a service sets `tls.cert`, and one of its groups sets `tls.port`. Choose the order in which workers
+    # never hold the port without the certificate: the group's push goes first if `tls` is removed, and last if `tls` is
+    # added.
     if later[_Passing.PART_OF_REMOVED_SECTION]:
         return True
     return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]

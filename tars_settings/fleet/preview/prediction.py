@@ -169,7 +169,7 @@ class Prediction:
         return bool(holdings) and all(map(self._is_confirmed, holdings))
 
     def _is_confirmed(self, holding: Holding) -> bool:
-        # Cache the answer by setting, because a push can have many entries of the same dict.
+        # Cache the answer: a push can set many entries of one dict, and `holding.key` is that dict's key for each.
         if holding.key not in self._confirmed:
             self._confirmed[holding.key] = not (holding.obstacle or holding.setting.info.local)
         return self._confirmed[holding.key]
@@ -193,8 +193,8 @@ class Prediction:
         causes += self._find_replaced(leaves)
         hidden = KeySet(cause.key for cause in causes if cause.kind == "hidden")
         for cause in causes:
-            # The worker's local value already takes precedence over the pushed one. Removing the pushed value changes
-            # nothing, so report no restart for this key.
+            # The push removes a value that a local source already overrides. The worker's value stays the same, so
+            # report no restart for this key.
             if cause.kind == "local" and self._before.overriding_source(cause.key):
                 hidden.add(cause.key)
         for setting in _restart_only(self._schemas, name):
@@ -222,9 +222,8 @@ class Prediction:
         is_hidden = is_hidden_now or any(part.local for part in parts)
         if is_hidden:
             yield Cause("hidden", key, local.source if local else "")
-        # `merged` warns that a local source sets entries of the same dict. For a single pushed key that is already
-        # `hidden`, that adds nothing. But a push of a whole dict also changes the entries that it omits, and the worker
-        # may set those locally, so warn in that case anyway.
+        # Warn that a local source sets entries of the same dict, unless this key is already reported as `hidden`. If a
+        # whole dict is pushed (`is_in_object`), warn even then, because its other entries may be set locally too.
         if local and (is_in_object or not is_hidden):
             yield Cause("merged", local.key, local.source)
 

@@ -40,9 +40,8 @@ def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assign
     for assignment in earlier:
         if not assignment.for_s or not _is_covered(assignment, pushed_keys):
             continue
-        # List only the temporary values that the operator may not expect to end.
-        # An operator who pushes `a` permanently, or cancels it, expects the temporary value of `a` to end.
-        # An operator who rolls back may not expect any temporary value to end, so list them all.
+        # Omit a temporary value that the operator meant to end, by cancelling it or by pushing its key permanently.
+        # After a rollback, list them all, because the operator may not expect any of them to end.
         is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested_keys)
         if restores_values or not is_intended:
             ended.append(assignment)

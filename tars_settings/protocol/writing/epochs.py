@@ -115,8 +115,8 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
         start_unix_s = trust.began_at + NEW_FLEET_S
         earliest_unix_s = trust.began_at - WRONG_CLOCK_S
     else:
-        # The fleet's creation time is unknown or lies in the future, so this clock or the creator's may be wrong. Count
-        # from the pushes alone.
+        # The fleet's creation time is unknown or lies in the future, so the fleet's age cannot be trusted. Count
+        # seconds only from the pushes' timestamps.
         is_age_known = False
         start_unix_s = now_unix_s
         earliest_unix_s = 0
@@ -130,9 +130,9 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
         if is_timestamp_reliable:
             elapsed_s = now_unix_s - delta.pushed_at
         elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
-            # This push's epoch is far ahead of the count, so counting must go on from that epoch. Its timestamp is
-            # unreliable, and may even lie in the future. Use the timestamp anyway, but take the elapsed time modulo
-            # about a year. The result is never negative, grows by 1 each second, and is the same for all writers.
+            # The new epoch must keep growing from this unusually high one, even though the push's timestamp may lie in
+            # the future. The modulo keeps the elapsed time from being negative, yet it still grows by 1 each second,
+            # and is the same for all writers.
             elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
         else:
             continue
