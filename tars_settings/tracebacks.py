@@ -89,8 +89,8 @@ def _library_frames(error: BaseException) -> set[FrameType]:
         is_library = False
         for frame, _ in walk_tb(cause.__traceback__):
             package = _package_of(frame)
-            # A frame that is already in `frames` is the library's too. If we call pydantic and it raises one error from
-            # another, only the outer error's traceback shows that we were the caller.
+            # Also accept a frame that an earlier error in the chain showed to be the library's. The traceback of a
+            # cause may start inside pydantic, and so not show that this library was the caller.
             if package == "tars_settings" or frame in frames:
                 is_library = True
             elif package not in _DEPENDENCIES:

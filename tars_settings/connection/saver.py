@@ -32,14 +32,13 @@ class Saver:
     def save(self, save_handler: Callable[[], None], clock: Clock) -> None:
         """Persist the handler's state and the unsaved topics. A failure sets `problem` and schedules a retry."""
         problem = ""
-        # Call `save_handler` before saving the topics. On an operator's host, it finds the pushes to archive by
-        # comparing the new messages with the saved topics, and would find none once those are overwritten.
+        # Run `save_handler` first. An operator's handler archives old pushes from the saved topics, which
+        # `_save_topics` overwrites.
         for save in (save_handler, partial(self._save_topics, self._unsaved)):
             try:
                 save()
             except Exception as error:
-                # Catch everything: without free file descriptors, any kind of error is possible. The connection still
-                # works, so a failed save must not end it.
+                # Catch any error, because a failed save must not end a connection that still works.
                 reason = error if isinstance(error, StorageError) else f"settings cannot be saved: {error!r}"
                 problem = f"{reason}. Until this is fixed, starting without the broker uses stale settings"
         if problem:

@@ -66,8 +66,8 @@ def _read_servers(
             connection = runtime.transport(server, f"doctor-{token_hex(4)}", None)
             connections.append(stack.enter_context(closing(connection)))
             connection.open(CONNECT_TIMEOUT_S)
-        # First subscribe to a wildcard, only to find out which scopes exist. Some brokers omit messages for a wildcard,
-        # so the second loop reads each journal by its exact topic (N1).
+        # Use a wildcard only to find out which scopes exist. Some brokers omit messages from a wildcard subscription,
+        # so the next loop reads each journal again by its exact topic.
         held = []
         reads = {connection: WildcardReads(topics) for connection in connections}
         for connection in connections:
@@ -75,8 +75,7 @@ def _read_servers(
             held.append(_read(connection, JournalStore(fleet_key, topics, ()), reads[connection]))
         readable = _readable_scopes(held, fleet_key, topics)
         for connection, messages in zip(connections, held, strict=True):
-            # Skip a server that has no trust document. `_read` waits for that document as the sign that all messages
-            # have arrived, so it would only time out again, as it did in the loop above.
+            # Skip a server that has no trust document, because `_read` would wait for that document until it times out.
             if topics.trust in messages:
                 store = JournalStore(fleet_key, topics, readable)
                 store.add(topics.trust, messages[topics.trust])
@@ -130,7 +129,7 @@ def _compare(messages: Messages, latest: JournalStore) -> Gaps:
     store.load(messages)
 
     def is_behind(topic: str) -> bool:
-        # `load` has already added this message, but returns no line IDs. Add the message again only to get them.
+        # The store already has this message. Call `add` only for its result: the IDs of the message's signed lines.
         line_ids = store.add(topic, messages.get(topic, b""))
         return lacks_lines(store, topic, {topic: line_ids})
 

@@ -122,8 +122,8 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
     if isinstance(value, str):
         return _parse_string(parts, value, has_parser=has_parser)
 
-    # An empty list of schemas makes the parser guess a value's type, which is meant only for an unknown setting. So
-    # give the untyped items of a known setting the schema `_ANY`.
+    # If a known setting has untyped items, as in a bare `list`, parse them with `_ANY`. Without any schema, they would
+    # be treated as an unknown setting, whose type is guessed.
     untyped = [_ANY] if parts else []
     if isinstance(value, list):
         items = []
@@ -191,14 +191,14 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
         decoded = match_choices(parts, _decode(text))
 
     is_null = decoded is None or _means_none(options, text)
-    # If the whole setting has a custom parser, leave `null` to that parser, which may give it another meaning.
-    # A parser on `Type` in `Type | None` does not count, because pydantic never passes None to it.
+    # Return None unless the setting has a custom parser, which may give `null` another meaning. Check only `parts`: a
+    # parser on a union's member, such as `Type` in `Type | None`, never receives None.
     if is_null and not any(part.parser for part in parts):
         return None
     has_custom_parser = parsers != {""}
     has_nested_union = options != members
-    # `_choose_interpretation` decides whether `5` is a number or a string by validating each. It cannot validate with a
-    # custom parser or a union inside a union, so in those cases let the workers decide.
+    # With a custom parser or a nested union, only the workers can tell whether `5` means a number or a string. So leave
+    # such text unconverted.
     if has_custom_parser or has_nested_union:
         is_allowed_string = isinstance(decoded, str) and any(option.type == "string" for option in options)
         return decoded if is_allowed_string or isinstance(decoded, list | dict) else text
@@ -227,8 +227,8 @@ def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> 
         with suppress(ValueError):
             return _normalize(candidate, validator.convert(candidate))
 
-    # No candidate is valid. Prefer the last one, because it is the most specific: `1,x` split into a list gives an
-    # error about the item `x`, whereas the plain string gives only "not a list".
+    # No candidate is valid, so return the one with the most useful error, normally the last. For `1,x`, the list gives
+    # an error about the item `x`, whereas the plain string gives only "not a list".
     last = candidates[-1]
     return decoded if last == text else last
 

@@ -152,8 +152,8 @@ def dry_run(
     named = use_field_names(model, resolve_shared_names(model, assignments))
     with _as_on_worker(model, keyed):
         known = _read_sources(release, keyed)
-        # This loop ends, because each retry uses up one of a setting's few placeholders, or exempts one more setting
-        # from validation.
+        # Retry until there is no failure left to work around. This ends, because each retry uses up a placeholder or
+        # exempts a setting, and there is a limited number of both.
         while True:
             local = substitutes.fill_in(known)
             resolver = _Resolver(model, local, substitutes.exempted_values)
@@ -228,8 +228,8 @@ def _variables_from(source: str, keyed: Sequence[tuple[str, LocalInput]]) -> dic
         if new_key and local.value is UNSET:
             # The worker did not disclose this value, so `_Substitutes` supplies a placeholder instead.
             continue
-        # Skip an environment variable only if neither the new class nor the running class has a setting for it. One for
-        # a removed setting still matters: `DB__PORT` reaches the model `db`, which may forbid extra fields.
+        # Skip an environment variable that neither the new class (`new_key`) nor the running class (`local.key`) uses.
+        # The variable of a removed setting is kept, because the new class may reject it as an extra field.
         if source == ENVIRONMENT and not new_key and not local.key:
             continue
         variables[local.variable] = "unknown" if local.value is UNSET else str(local.value)
@@ -249,7 +249,7 @@ def _read_sources(release: Release, keyed: Sequence[tuple[str, LocalInput]]) -> 
     local = reader.__provenance__.local
     reported = _reported_by_source(model, keyed)
 
-    # The values of each source, inserted from the highest priority to the lowest.
+    # The values of each source. The order of this dict is the order of priority, highest first.
     sources: dict[str, dict[str, Any]] = {}
     for source in (UNKNOWN_SOURCE, SOURCE_NAMES["CliSettingsSource"]):
         sources[source] = reported.get(source, {})

@@ -160,8 +160,8 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
     """Return a value that no longer applies and its replacement for `--json`, with secrets masked."""
 
     def mask(value: Any, source: Assignment) -> Any:
-        # A pushed value can carry its own secret flag, but `snapshot.mask` sees that flag only while the value is in
-        # effect. The lost value and its replacement may not be in effect, so check their flags here.
+        # An operator can mark a single pushed value as secret. `snapshot.mask` sees that mark only on values in effect,
+        # which these two may not be, so check it here.
         is_secret = lost.is_secret or source.is_secret
         return mask_value(snapshot.mask(lost.scope, {lost.key: value})[lost.key], is_secret)
 

@@ -50,10 +50,9 @@ def find_inversions(store: JournalStore, scope: str, now_unix_s: float) -> Itera
             seen = _last_seen_epochs(store.journals(scope))
         if winner.epoch > loser.epoch and _follows(winner.epoch, loser.epoch, seen):
             continue
-        # The winner is dated before the loser. If its writer cannot have seen the loser, that is surely an inversion.
-        # Otherwise only the timestamps suggest one. Then skip a loser that is dated in the future, because no new push
-        # could clear that warning.
+        # The inversion is certain if the winner's writer cannot have seen the loser.
         is_unseen = winner.epoch == loser.epoch or max(seen[winner.epoch]) < loser.epoch
+        # If it is not certain, skip a loser that is dated in the future: no new push could clear that warning.
         if is_unseen or not is_in_future(loser.at, now_unix_s):
             yield winner, loser
 

@@ -92,8 +92,8 @@ def find_rivals(
         # needs, and the search below would hold it for longer.
         return NO_RIVALS
 
-    # Pushes with the same writer and epoch are ordered by `Twins`, which looks for them in the journals. Add a stand-in
-    # journal with our push, because the store may have discarded the real one after a later push.
+    # Two pushes can have the same writer and epoch, and `Twins` can only order those that it finds in a journal. The
+    # store may have discarded the journal with our push, so wrap the push in a stand-in journal.
     received = [Journal(SignedLine("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own_position = (push.epoch, writer_id, Twins(journals, received).number(writer_id, push))
     earlier = []
@@ -161,9 +161,8 @@ def _find_overwritten(push: Delta, missed: Iterable[Assignment]) -> tuple[Assign
     for assignment in missed:
         if not keys.overlaps(assignment.key):
             continue
-        # Normally, only a different value counts as overwritten.
-        # With `expect_epoch`, which gives the push a nonce, an equal value counts too: if two writers both increment a
-        # counter from 1 to 2, one increment is lost.
+        # A push with `expect_epoch`, recognized by its nonce, overwrites even an equal value: if two writers both
+        # increment a counter from 1 to 2, one increment is lost.
         if push.nonce or not _is_same(assignment, push):
             overwritten.append(assignment)
     return tuple(overwritten)

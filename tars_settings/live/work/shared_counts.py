@@ -75,9 +75,8 @@ class SubjectCounts(ctypes.Structure):
     def claim_rollout(self, rollout_id: str) -> tuple[RolloutCounts, bool]:
         """Return the counts of a rollout, and whether they are new. New ones replace the oldest."""
         rollouts: list[RolloutCounts] = list(self.rollouts)
-        # Choose the slot to reuse before searching for the rollout. Suppose that another process claims a slot for the
-        # same rollout meanwhile. Either the search below finds that slot, or both processes have chosen the same one.
-        # If the search came first, each process could claim a different slot for one rollout.
+        # Choose the slot to reuse before the search below. In the other order, two processes could both miss the
+        # rollout in the search, and then claim different slots for it.
         oldest = min(rollouts, key=attrgetter("position"))
         for counts in rollouts:
             if counts.id == rollout_id.encode():

@@ -73,16 +73,15 @@ def prune(
             continue
         last_old_epoch = delta.epoch
         dropped = set(superseded)
-        # Also drop redundant unsets, such as `audio.gain` in a delta that unsets `audio`. Keep them in a temporary
-        # delta, or workers of version 0.4.0 would keep the old entries of a dict that the delta replaces (K2).
+        # Drop redundant unsets, such as `audio.gain` in a delta that also unsets `audio`. A temporary delta must keep
+        # them, because workers of version 0.4.0 need them to remove a replaced dict's old entries.
         if not delta.for_s:
             dropped.update(set(delta.keys).difference(delta.essential_keys))
         if dropped.issuperset(delta.keys):
             continue
         kept.append(without_keys(entry, dropped) if dropped else entry)
 
-    # If a superseded value was dropped, the states up to `last_old_epoch` can no longer be rebuilt, so record that.
-    # Dropping a redundant unset does not count, because it changes no past state.
+    # The history is now incomplete up to `last_old_epoch`, because past states need the values that were dropped.
     if any(superseded_keys):
         complete_since = max(complete_since, last_old_epoch)
     return [*kept, *entries[number_old:]], complete_since

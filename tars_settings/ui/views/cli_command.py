@@ -50,12 +50,11 @@ def write_command(
         commands.append(push)
     if changes.unset:
         unset = ["unset", shlex.quote(scope), *map(shlex.quote, changes.unset)]
-        # Normally, run `push` before `unset`, so that nothing has changed if validation refuses the push.
-        # But `unset audio` after a push of `audio.gain` would remove the pushed value. So if an unset key equals or
-        # contains a pushed key, run `unset` first.
         if any(is_at_or_above(unset_key, key) for unset_key, key in product(changes.unset, changes.values)):
+            # Run `unset` first, because `unset audio` after a push of `audio.gain` would remove the new value.
             commands.insert(0, unset)
         else:
+            # Run `push` first, so that nothing has changed if validation refuses it.
             commands.append(unset)
 
     options = _format_options(changes, force=force)
