@@ -199,8 +199,8 @@ class Journal(Struct, frozen=True, dict=True):
 
     def has_lone_surrogate_in(self, text: bytes) -> bool:
         """Return whether the delta with this JSON contains a lone surrogate. Readers do not apply such a delta (J2)."""
-        # `parse_journal` marks each lone surrogate (half of a UTF-16 pair) with the byte `MARK`. Check the journal's
-        # flag too, because a writer could have put that byte into the JSON itself.
+        # If a journal has lone surrogates (invalid Unicode), the parser flags each with the byte `MARK`. In any other
+        # journal, that byte is only garbage from the writer.
         return self.has_lone_surrogate and MARK in text
 
     @cached_property
@@ -360,8 +360,8 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     """Parse a delta. Return None if it is void: a field is missing or mistyped, or a key invalid or repeated (J2)."""
     text = bytes(data)
     delta = parse_json(data, Delta)
-    # `MARK` stands for a lone surrogate (half of a UTF-16 pair), which makes the JSON invalid. Workers skip such a
-    # delta, but parse it anyway: a later push can replace the delta only if its keys are known.
+    # `MARK` replaces invalid Unicode (a lone surrogate) in the JSON. Workers never apply such a delta, but parse its
+    # keys anyway: it can be dropped from the journal only once later pushes have set all of those keys.
     if delta is None and MARK in text:
         delta = parse_json(replace_marks(text), Delta)
     if delta is None or _repeats_a_key(delta) or not all(map(is_key, delta.keys)):
@@ -406,8 +406,8 @@ def _markers_in(stored: Delta) -> list[str]:
 
     A marker only lets a journal replace older journals that have entries of that dict (K2).
     """
-    # `is_marker` misses the marker of a non-ASCII key: `_entry.a._k_C3_BCche`, the marker of `a.küche`, looks like a
-    # dict entry. Recognise such a marker by its context: the delta unsets it, and also contains `a.küche` itself.
+    # The marker of a non-ASCII key is escaped, so `is_marker` mistakes it for a dict entry. An unset key is therefore
+    # also a marker if it decodes to an ordinary key of this delta, as `_entry.a._k_C3_BCche` does to `a.küche`.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
     escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
     return [key for key in stored.keys if is_marker(key) or key in escaped]
@@ -450,9 +450,8 @@ def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
     result = []
     seen: dict[str, set[bytes]] = {}
     for journal in reversed(journals):
-        # Workers skip some or all deltas of this journal, because it has a lone surrogate (half of a UTF-16 pair) or a
-        # newer format. Keep its deltas out of `seen`. Otherwise a skipped delta would displace its copy in an earlier
-        # journal, which workers do apply.
+        # Workers may skip this journal's deltas, because of invalid Unicode or a newer format. Keep them out of `seen`,
+        # or the loop would drop their copies in earlier journals, which workers do apply.
         if journal.has_lone_surrogate or not journal.is_used:
             result.append(journal)
             continue
@@ -471,7 +470,8 @@ def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
     """
     # Copies of one journal can have different signatures. Sort them, so that every reader keeps the same copy.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
-    # The format version is not signed. Keep one copy per version, or a tampered copy could displace the original.
+    # Deduplicate by format version as well as id. The version is not signed, so a copy with a forged version has the
+    # same id. With the id alone, that unusable copy could overwrite the original.
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
     kept = []
     for journal in candidates:

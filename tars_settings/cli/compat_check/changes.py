@@ -204,8 +204,8 @@ def _includes_option(new: Schema, old: Schema) -> bool:
     """Return whether one member of a union allows every value that another allows."""
     if new.type != old.type:
         return False
-    # Older versions of tars-settings never publish `OPEN_FORMAT`, so an unchanged class can have that format in one
-    # schema and not in the other. Ignore that difference.
+    # Ignore `OPEN_FORMAT`, which marks a model that accepts extra fields. Older versions of tars-settings do not
+    # publish that mark, so an upgrade alone would look like a change to the class.
     if new.format != old.format and OPEN_FORMAT not in (new.format, old.format):
         return False
     if new.pattern and new.pattern != old.pattern:

@@ -46,6 +46,6 @@ def validate_in_turn(
                 continue
             error.add_note(f"Nothing was pushed to {plan.scope}. {SECTION_REMEDY} To push anyway, add --force.")
             raise
-        # `unvalidated` causes a warning that some workers could not validate the removal. Without *is_strict*, we have
-        # validated only to decide the order of the pushes, so that warning would be noise.
+        # Only in strict mode, warn about the workers that could not validate the removal (`unvalidated`). Otherwise,
+        # the validation served only to order the pushes, and the warning would be noise.
         yield replace(plan, unvalidated=validated.unvalidated) if is_strict else plan

@@ -71,8 +71,8 @@ def _find_unretained(client: OperatorClient, cipher: Cipher, batch: Batch) -> Me
         retained_ids = {topic: store.add(topic, retained)}
         has_read_key = cipher.find_read_key(topic, retained) == cipher.read_key_id
         if not has_read_key or lacks_lines(store, topic, retained_ids):
-            # The store drops a journal if its writer has lost access meanwhile. In that case, send the original message
-            # again rather than an empty journal.
+            # `lines` is empty if the journal's writer has lost access meanwhile. Send the original message again then,
+            # rather than an empty one.
             lines = store.lines(topic)
             unretained[topic] = cipher.encrypt(topic, join_lines(lines)) if lines else sent
     return unretained

@@ -40,8 +40,8 @@ def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
     keys = []
     for path in _iter_changed_paths(root, old, new, path=(), assigned=new.__provenance__.pinned):
         field_name, *rest = path
-        # If several classes share this field name but read different variables, operators see one setting per variable.
-        # Report those settings instead of the field name.
+        # Report the key that operators see. If two classes read the same field name from different environment
+        # variables, operators see one key per variable, and `common` holds the shared field name.
         aliases = [name for name, part in schema.properties.items() if part.common == field_name]
         for name in aliases or [field_name]:
             keys.append(join_names((name, *rest)))
@@ -56,8 +56,8 @@ def _iter_changed_paths(
         return
     old_children = _find_children(old)
     new_children = _find_children(new)
-    # If a value has changed its type, equal fields do not make it the same value, so compare it as a whole. The
-    # settings object itself (the empty path) is exempt, because it has no key under which to report a change.
+    # Compare a value as a whole if its type has changed, because two classes can have equal fields. Never do so for the
+    # settings object itself (the empty path), which has no key to report.
     has_other_type = bool(path) and type(old) is not type(new)
     is_leaf = old_children is None or new_children is None or has_other_type
     if is_leaf and declared.is_restart_only:

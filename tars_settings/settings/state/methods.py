@@ -76,8 +76,8 @@ def _usages_of_function(owner: type, function: Any, name: str) -> Iterator[SelfU
         usage = read_self_usage(function.__code__)
         yield usage
         if not all(_is_declared(owner, quoted) for quoted in usage.quoted_names):
-            # The code has an attribute name in a string, but the class declares no such attribute. The string may be
-            # the start of a computed name, as in `getattr(self, f"db_{name}")`, so assume that any attribute is used.
+            # In `getattr(self, f"db_{name}")`, the quoted name `db_` is only a prefix, and matches no declared
+            # attribute. The full name is unknown, so assume that the code can use any attribute.
             yield _OPAQUE
     # Also analyse the function behind a decorator. pydantic, for one, wraps the application's `model_post_init`.
     if hasattr(function, "__wrapped__"):

@@ -44,9 +44,8 @@ class CopiedDefault(NamedTuple):
     def is_replaced_by(self, values: Mapping[str, Any], members: Sequence[Any], *, is_whole: bool) -> bool:
         """Return whether *values* select another of the union's *members*, and the real sources alone do not."""
         if selects_other_member(self.default, members, self.given, is_whole=False):
-            # The host's own variables already select another member, such as `Cloud` in place of the default `Local()`,
-            # and pydantic-settings has merged the default's values into it. Reporting a replacement would drop those
-            # values, so a push of one field would change other fields.
+            # The host has already switched the type, say from the default `Local()` to `Cloud`, and runs with values
+            # copied from `Local()`. True would discard those values, so a push of one field would change others.
             return False
         return selects_other_member(self.default, members, values, is_whole=is_whole)
 
