@@ -41,8 +41,7 @@ class LoadingRollouts:
             self._due = None
         elif self._is_triggered_by(old.settings, new.settings):
             loaded_ids = _rollout_ids(old)
-            # A rollout in `old` normally counts as loaded. But if the callback has not finished with the previous
-            # update, that update's rollouts are still loading, so keep waiting for them too.
+            # If the callback has not finished with the previous update, do not count that update's rollouts as loaded.
             if self._due and not self._matches(loaded, self._due.settings):
                 loaded_ids -= self._due.rollout_ids
             self._due = _Due(new.settings, rollout_ids - loaded_ids)

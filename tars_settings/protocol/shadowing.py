@@ -79,11 +79,11 @@ def _find_winners(
     if contradicting:
         return contradicting
     if adding:
-        # No value is contradicted, so blame the assignments that added entries. They have turned a single value into a
-        # dict, as a stronger `audio.gain=1` does with this scope's `audio=null`.
+        # Blame the assignments that added entries, because they have turned this scope's value into a dict. For
+        # example, a stronger `audio.gain=1` overrides `audio=null`.
         return adding
-    # The key itself has been erased, as `audio.gain` is by a stronger `audio=null`, and `origins` does not show by
-    # whom. So blame every stronger assignment that sets the key, or something above or below it.
+    # A stronger scope has erased the key, as `audio=null` erases `audio.gain`. An erased key has no entry in `origins`,
+    # so blame every stronger assignment that overlaps the key.
     return [other for other in stronger if overlap(other.key, shadowed.key) and not other.is_unset]
 
 
@@ -104,8 +104,8 @@ def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]
     if not removed:
         return False
     kept = _set_keys(others, key)
-    # Assume a conflict if a scope has set the whole dict. `quotas={"a": 1}` also says that there is no entry `b`, so it
-    # conflicts with `quotas.b`, which a comparison of single entries would miss.
+    # A push of a whole dict concerns every entry: `quotas={"a": 1}` also says that there is no `quotas.b`. So the
+    # scopes may conflict even if they name different entries.
     if any(is_at_or_above(other, key) for other in (*removed, *kept)):
         return False
     return not any(overlap(one, other) for one, other in product(removed, kept))

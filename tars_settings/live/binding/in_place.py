@@ -93,8 +93,8 @@ def update_instance(
                 model, local, assignments, previous, last_known_good, carry_over_from=before.settings
             )
     if snapshot is None or snapshot.settings is before.settings:
-        # Build without assigned values if there are none, or if the build above has failed. A failed build either
-        # raises or falls back to the previous settings object.
+        # There is no new snapshot yet: either the application has assigned nothing, or the build with its assigned
+        # values has failed. Build without them, so that they cannot block a push.
         if local.assigned:
             problem = _CONFLICT
         local = replace(local, assigned={})
@@ -117,8 +117,8 @@ def with_assigned(
         return local, None
     model, extended = type(instance), replace(local, assigned=assigned)
     attempt = run_attempt(model, None, extended, built.assignments, {})
-    # Suppose that the application has assigned `low = 8` before `join`, and a cached push sets `high = 5`, which
-    # conflicts. At startup the assigned value wins and the push is rejected, so also validate without any pushes.
+    # At startup, accept the assigned values if they are valid without any pushes. If the application has assigned
+    # `low = 8` and a cached push sets `high = 5`, the push must be rejected, not the assignment.
     without_fleet = run_attempt(model, None, extended, (), {}) if is_startup else None
     if attempt.error is None or (without_fleet and without_fleet.error is None):
         return extended, None
@@ -140,8 +140,7 @@ def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
-    # A validator that passed before can fail now, for example if it checks a file that has since been deleted. In that
-    # case, the snapshot holds `copy` as it is.
+    # A validator that passed before can fail now, for example if it checks a file that has since been deleted.
     with suppress(Exception):
         return build_snapshot(
             type(settings), local, provenance.assignments, carry_over_from=copy, purpose=Purpose.REPRODUCE
@@ -233,8 +232,8 @@ class _Update:
         self._copies[id(new)] = model
         self._planned.add(id(model))
         names = old_values.keys() | new_values.keys()
-        # To save time, skip the values that are the same object in both snapshots. That is unsafe if a push replaces a
-        # value that the application has assigned: both snapshots may hold 5, while the application's object holds 8.
+        # To save time, look only at the values that differ between the snapshots. But look at all values if a push has
+        # replaced one that the application assigned, because that change may not show in the snapshots.
         if not self._replaced:
             names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
 
@@ -259,8 +258,7 @@ class _Update:
 
         for name in cached_names(new):
             cached = vars(new)[name]
-            # If the new snapshot has another result for this cached property than the old one, the result was computed
-            # while the new values were validated. It is up to date, so give it to the application's object too.
+            # Copy a cached property that was computed while the new values were validated, because it is up to date.
             if cached is not getattr(before, "__dict__", {}).get(name):
                 changes[name] = cached
                 place.changed.add((*place.path, name))
@@ -276,9 +274,8 @@ class _Update:
         if not type(own) is type(seen) is type(before) is type(new):
             return
         if own is before or id(new) in self._copies or id(own) in self._planned:
-            # Never update `own` in place if the old snapshot shares it, because snapshots must not change. Also stop if
-            # `own` or `new` was already planned under another path, because a second plan could conflict with the
-            # first.
+            # Updating `own` in place is unsafe if it is shared: the update would also change the old snapshot, or
+            # conflict with the update that is planned for the same object under another path.
             return
 
         if has_type(new, (dict, list)):
@@ -299,15 +296,16 @@ class _Update:
 
     def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any, *, is_kept: bool) -> bool:
         if is_private(path[-1]) and path in self._recomputed:
-            # No changed setting explains why this private attribute differs, so it may be state of the application,
-            # such as a queue. Keep it if the application may have modified the old object in place (`is_shared`), or if
-            # the new value is only a blank initial value (`is_empty`). Replacing it would lose that state.
+            # No changed setting explains why this private attribute differs, so it may hold the application's own
+            # state, such as a queue. Keep that state.
+            # The application may have modified the old object in place.
             is_shared = own is previous and not is_immutable(own)
+            # An empty new value is probably just the initial one, and would erase what the application has stored.
             is_empty = value is None or (has_type(value, (dict, list, set)) and not value)
             if is_shared or is_empty:
                 return False
-        # `is_kept` means that this attribute's model is reused inside a list or dict that is being replaced. The
-        # changed paths in `_updated` do not reach inside lists, so compare the old and the new value directly.
+        # This model is reused inside a replaced list or dict. Changes are not tracked by path inside lists, so compare
+        # the old and the new value directly.
         if is_kept:
             is_reference = id(value) in self._copies
             return is_reference or not are_same(previous, value)
@@ -318,9 +316,8 @@ class _Update:
             self._reset_lazy_state(change)
         for change in self._changes:
             owner = type(change.model)
-            # Delete each outdated cached property, even one that has no value yet: another thread may be computing it
-            # from the old settings. `_assign` deletes by replacing the model's `__dict__`, so that thread's result
-            # lands in the discarded dict.
+            # Delete each outdated cached property, even if it has no value yet, because another thread may be computing
+            # it from the old settings. Deleting replaces `__dict__`, which discards that thread's result.
             for name in cached_property_names(change.model) - change.values.keys():
                 if is_cache_stale(owner, change.place.path, name, change.place.changed):
                     change.values[name] = MISSING

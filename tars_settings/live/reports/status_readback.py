@@ -98,13 +98,12 @@ class StatusReadBack:
     def on_received(self, status: Status | None, *, retained: bool) -> Found | None:
         """Classify a message on the status topic, and request a repair if needed. Return None if it proves nothing."""
         if self._published is None or (retained and not self._is_reading):
-            # Ignore any message before our first status, and a retained message that no read-back has requested. Both
-            # may predate our latest status, and would cause a needless repair.
+            # Ignore a message that may predate our latest status, or we would republish the status needlessly. A
+            # retained message is known to be recent only if we have just requested it (`_is_reading`).
             return None
         found = self._classify(status, self._published)
-        # With MQTT 3.1.1, the broker echoes our statuses, and a delayed echo of an earlier one looks as if the broker
-        # had lost the latest. So if a read-back of the retained status is scheduled, leave the decision to repair to
-        # it.
+        # An MQTT 3.1.1 broker echoes our own statuses, so an outdated status may be just a late echo. Do not republish
+        # for an echo if a check of the retained status is scheduled anyway (`next_s`).
         may_be_echo = status is not None and status.run == self._published.run and self.next_s < math.inf
         if retained:
             self.cancel()
@@ -122,9 +121,8 @@ class StatusReadBack:
         if status.run == published.run:
             return Found.CURRENT if status == published else Found.OUTDATED
         previous, self._foreign = self._foreign, status
-        # Another process has published this status under our name. That is a clash only if the process is still
-        # running. It counts as running if the status is no older than our first one. Its clock may be behind, so it
-        # also counts as running once it publishes a second status.
+        # Another process has used our name. That is a clash only if it is still running, which shows in a second status
+        # from that process, or in a status that is no older than our first one.
         has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
         return Found.NAME_CLASH if has_advanced or status.at >= self._first_at else Found.OUTDATED
 

@@ -75,7 +75,6 @@ def explain_unread(client: Client) -> str:
     if problems := client.problems:
         return "; ".join(problems)
     if client.peer.is_connected:
-        # The client reports a missing trust document only after a timeout, and `fetch` stops waiting before that. So
-        # `problems` is still empty, and we can only list the likely causes.
+        # The client is connected, but has not waited long enough to diagnose a problem. So list the likely causes.
         return f"{client.server} has not sent this fleet's values: check the fleet key, the prefix and the network"
     return f"{client.server} is not responding: check the network and the broker"

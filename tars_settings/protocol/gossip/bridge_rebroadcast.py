@@ -171,13 +171,13 @@ class Rebroadcasts:
                 self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
         elif topic in self._schedule.topics:
             self._schedule.cancel(topic, now_s)
-            # Another peer has published the topic, so this peer need not. But `cancel` ignores a message that comes too
-            # early. The rebroadcast then stays, and must keep `has_changed`, its exemption from the rate limit.
+            # `cancel` does nothing if the rebroadcast was planned only recently. Clear `has_changed` only if the
+            # rebroadcast is gone, because a pending one needs that flag to bypass the rate limit.
             if topic not in self._schedule.topics:
                 state.has_changed = False
         elif stamp is None and not state.has_answered_unstamped and not state.lacks_room:
-            # Rebroadcast, because a message without a stamp may be an old one that a bridge has replayed. Do so only
-            # once: it may also be another peer's rebroadcast, and two peers could answer each other forever.
+            # This may be an old message that a bridge between brokers has sent again, so publish our copy. Do so only
+            # once, or two peers could answer each other's unstamped messages forever.
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
 
@@ -204,9 +204,8 @@ class Rebroadcasts:
             state = self._topics[topic]
             wait_s = 0.0 if state.has_changed else state.stamp.wait_s(now.unix_s)
             if wait_s:
-                # Postpone the rebroadcast until the rate limit allows it. A planned rebroadcast cannot be cancelled in
-                # the first half of its delay, so start the delay that much earlier. Another peer's rebroadcast can then
-                # cancel this one as soon as `wait_s` is over.
+                # Postpone the rebroadcast until the rate limit allows it. `plan` makes it uncancellable for half of the
+                # delay, so subtract that half: another peer's rebroadcast after `wait_s` must cancel ours.
                 self._schedule.plan(topic, now.s + wait_s - PRECAUTION_DELAY_S / 2, PRECAUTION_DELAY_S)
             else:
                 state.has_changed = False
