@@ -66,8 +66,8 @@ class Handshake:
     def wrap_socket(self, sock: socket.socket, **_options: Any) -> ssl.SSLSocket:
         """Return a TLS socket that has sent and verified the host name. Blocks for the handshake."""
         sock.settimeout(self._timeout_s)
-        # To record TLS refusals, subclass this context's own socket class, and not `ssl.SSLSocket`. gevent may have
-        # replaced `ssl.SSLSocket` since, and a context can create only its own kind of socket.
+        # Use a socket subclass that records why the broker refused TLS. Derive it from the context's own socket class,
+        # because gevent may have replaced `ssl.SSLSocket` with a class that this context cannot create.
         socket_class: type = type(self._context).sslsocket_class
         self._context.sslsocket_class = _with_refusal(socket_class)
         self._socket = self._context.wrap_socket(sock, server_hostname=self._host)

@@ -100,8 +100,8 @@ def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
         if len(set(present)) > 1:
             compared.update(present)
         elif present[0] in compared:
-            # This push is alone here, but an earlier version has already ordered it against others, which compaction
-            # has since dropped. Keep that order: the loop below would move the push to the end.
+            # Compaction has left only one push in this version of the journals. Keep the position that an older version
+            # gave it among the other pushes, instead of moving it to the end below.
             continue
         for number in present:
             order = [*(other for other in order if other != number), number]

@@ -244,8 +244,8 @@ class Observer(ClientHandler):
         """Follow a larger part of the fleet. It is complete after the next catch-up."""
         with self.client.signal.lock:
             self.focus = focus
-            # Only queue the scopes, to be added once the client has subscribed to the wider focus. Adding them now
-            # would start a catch-up too early, and it could end before all messages of that focus have arrived.
+            # Queue the new scopes until the client has subscribed to their topics. Adding them now would start a
+            # catch-up that could end before their messages arrive.
             self._new_scopes |= set(filter(focus.includes, self._found_scopes.union(cached_scopes))) - self.store.scopes
 
     def departures(self, since_s: float) -> list[Departure]:
@@ -350,8 +350,8 @@ class Observer(ClientHandler):
             elif before_silence and current.is_silent and current.status.run == before_silence.status.run:
                 self._aged[topic] = before_silence
 
-            # A silent worker is stored as offline, so compare with `before_silence`, its last online status. Otherwise
-            # its crash or restart would look like a change from offline, and go unrecorded.
+            # A worker whose status is overdue is stored as offline, and `before_silence` is its last online status.
+            # Compare with that status, because a crash or restart is detected only for a worker that was online.
             departure = _find_departure(before_silence or previous, status)
             if departure:
                 self._add_departure(replace(departure, is_host_online=self._has_sibling(topic, departure.worker)))
@@ -395,9 +395,9 @@ class Observer(ClientHandler):
         self._hosts.setdefault((worker.service, worker.instance), set()).add(topic)
         if is_pod(worker):
             self._pod_expiry.record(topic, now.s, message.expiry_s)
-        # Measure the clock skew only from a status that was written just now, or its age would look like skew. So skip
-        # a retained status, and one with a timestamp seen before, which a bridge between brokers may resend.
+        # A bridge between brokers may resend an old status, so only a timestamp not seen before counts as a change.
         is_changed = previous is not None and at != previous.status.at and not self._ages.is_repeat(topic, at)
+        # Measure the clock skew only from a status that was written just now, or its age would look like skew.
         if at and is_changed and not message.retained:
             self._clock_skews_s[worker.name] = at - now.unix_s
         if at and worker.is_online:
@@ -416,8 +416,8 @@ class Observer(ClientHandler):
 
     def save(self) -> None:
         """Write the archive to disk."""
-        # The archive keeps the old pushes that newer journals have dropped. Update it first, or it would miss those
-        # that this host's latest push has just displaced.
+        # This host's latest push may have made its journal drop older pushes. Add those to the archive before saving,
+        # or the history would lose them.
         self.update_settings()
         self._history.log.save()
 

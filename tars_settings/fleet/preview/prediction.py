@@ -116,9 +116,8 @@ class Prediction:
         """Yield the scopes that override the pushed keys."""
         view = self._contested
         accepted = view.infer_shadows(self._scope, keys, view.accepted_index)
-        # With each push, a worker retries the changes that it has rejected. So this push may make a rejected change in
-        # another scope valid, and thereby add or remove an override. Find the overrides for both outcomes: without the
-        # rejected changes (`accepted`), and with them (`retried`).
+        # This push may make a worker accept values that it has rejected so far, which can change the overrides. So find
+        # the overrides a second time, as if the worker accepted everything.
         retried = view.infer_shadows(self._scope, keys, view.pushed_index) if view.has_rejections else accepted
         for key in keys:
             yield from self._describe_override(key, accepted.get(key, []), retried.get(key, []))
@@ -222,8 +221,8 @@ class Prediction:
         is_hidden = is_hidden_now or any(part.local for part in parts)
         if is_hidden:
             yield Cause("hidden", key, local.source if local else "")
-        # Warn that a local source sets entries of the same dict, unless this key is already reported as `hidden`. If a
-        # whole dict is pushed (`is_in_object`), warn even then, because its other entries may be set locally too.
+        # A local source may override some entries of the dict, so warn. For a single pushed entry that is already
+        # reported as `hidden`, the warning would add nothing.
         if local and (is_in_object or not is_hidden):
             yield Cause("merged", local.key, local.source)
 

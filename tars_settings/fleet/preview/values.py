@@ -42,10 +42,11 @@ class ScopeValues:
         for key in sorted(self._settings):
             self._add_setting(known, self._settings[key])
 
-        # Skip a value that was pushed under a field's second name, such as `REDIS_PORT` for `port`. `known` already has
-        # the field's value, which may come from a later push to `port`.
+        # A field can be pushed under two names, such as `REDIS_PORT` and `port`. `known` already has the value of the
+        # later push, so skip the other name, whose value may be out of date.
         under_own_names = {name: value for name, value in self._pushed.items() if application.field_of(name) == name}
-        # Add the pushed values that fit no setting, such as null in place of a nested model, so the diff shows them.
+        # `known` has only declared settings. Lay the pushed values over it, or the diff would miss a push such as
+        # `audio=null`, which replaces a whole nested model.
         self._values = overlay(known, under_own_names)
 
     def _add_setting(self, known: dict[str, Any], setting: Setting) -> None:
@@ -171,9 +172,9 @@ class Outcome:
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         name = view.own_name(key)
-        # Take the defaults from the worker's own classes if they are known, but not for a push to `_all`. There, the
-        # diff omits defaults on which services disagree, so every worker would seem to deviate from the diff.
-        # A worker that has another name for the key always uses its own classes.
+        # Use the worker's own classes for the defaults, except in a push to `_all`. The diff for `_all` omits defaults
+        # on which services disagree, so every worker would seem to deviate from it. Only the worker's classes can
+        # resolve a key that they have renamed, so use them then even for `_all`.
         is_own = name != key or (view.application.is_known and self.scope != ALL)
         return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(name), [name])
 

@@ -40,9 +40,9 @@ def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assign
     for assignment in earlier:
         if not assignment.for_s or not _is_covered(assignment, pushed_keys):
             continue
-        # Omit a temporary value that the operator meant to end, by cancelling it or by pushing its key permanently.
-        # After a rollback, list them all, because the operator may not expect any of them to end.
+        # The operator means to end a temporary value by cancelling it, or by pushing its key permanently.
         is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested_keys)
+        # List every temporary value that a rollback ends, because the operator may not expect any of them to end.
         if restores_values or not is_intended:
             ended.append(assignment)
     return tuple(ended)

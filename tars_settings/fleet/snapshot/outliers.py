@@ -42,14 +42,14 @@ class ScopeUsage:
         self._views = views
         self._inherited = inherited
         self._classes = classes
-        # A fleet can have a thousand views (sets of workers with the same values), too many to examine for every key.
-        # So group the views that report the same state in `alike`, where one can stand for its group. `_overridden`
-        # lists, by key, the exceptions: views that override the key.
+        # Group the workers that report the same state, so that one can be examined in place of the others. Examining
+        # each worker for every key would be too slow in a large fleet.
         alike = defaultdict[Hashable, list[WorkerView]](list)
         self._overridden = defaultdict[str, dict[WorkerView, None]](dict)
         for view in views:
             if view.is_online:
                 alike[view.report_id].append(view)
+                # Overrides can differ among similar workers, so record them for each one.
                 for key in view.find_overridden_settings(inherited):
                     self._overridden[key][view] = None
         self._alike = list(alike.values())
@@ -160,8 +160,8 @@ class ScopeUsage:
         if self._has_shown_value(holding, shown):
             return None
 
-        # No scope overrides this key, yet the value differs. If the defaults are equal too, blame a push to a related
-        # key: a group's `audio.gain` can create the optional model `audio`, and so set `audio.rate`.
+        # The value differs, although no scope overrides this key. If the defaults are equal, the cause is a push to a
+        # sibling key: a group's `audio.gain` turns `audio=None` into a model, which gives `audio.rate` its default.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
         own = view.application.classes.settings.get(key)
         usual = self._classes.settings.get(key)

@@ -49,9 +49,8 @@ def share_fetch(model: type[S], arguments: Mapping[str, Any], load: Callable[[],
 
     with only_to_stderr():
         settings = load()
-    # A log filter has called `fetch` while another `fetch` of this class was logging. Both must return one object, or
-    # the filter could cache a different object than the application joins. We cannot tell which of the `outer` fetches
-    # was logging, so share with all that have the same arguments.
+    # A log filter has called `fetch` from inside another `fetch` of this class. Make both return the same object, or
+    # the filter could keep a settings object that never receives pushes.
     for fetch in outer:
         if are_same(fetch.arguments, arguments):
             settings = _first_result(fetch, settings)

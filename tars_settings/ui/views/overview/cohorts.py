@@ -48,8 +48,8 @@ class Cohort:
             return "healthy" if self.first.is_online else "stopped"
         if self.first.is_online or is_frozen(self.first.status) or has_reported_exit(self.first):
             return "problem"
-        # "lost" means that a worker's connection broke. That is unknown for a placeholder, the entry for a deployment
-        # with no pod online: the pods may have crashed instead.
+        # A placeholder stands for a deployment with no pod online. Its pods may have crashed, so do not call it "lost",
+        # which would claim that only the connection broke.
         return "problem" if is_placeholder(self.first) else "lost"
 
     @cached_property
