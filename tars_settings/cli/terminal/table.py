@@ -176,8 +176,7 @@ def _fit_row(
             cell = truncate(cell, size, ellipsis)
         lines = wrap(cell, size)
         if beside and max(map(measure, lines)) > size:
-            # A word that cannot be broken, such as a URL or a command, is wider than its column. So print the cell
-            # under the row. The first cell always stays in the row: `beside` is still empty for that cell.
+            # The cell has an unbreakable word, such as a URL, that is wider than its column. Print it under the row.
             under[index] = cell
             lines = []
         beside.append(lines)

@@ -35,8 +35,8 @@ def plan_pruning(
     temporary = [it.key for it in assignments if it.for_s and not pruned.overlaps(it.key)]
     staying, headings = KeySet([*listed, *kept, *temporary]), KeySet(empty_sections)
 
-    # Find the nested models to unset as a whole. After a push of `tls={"cert": "a"}`, unsetting only `tls.cert` would
-    # leave `tls={}`, so workers would still build an optional `tls` model instead of using None.
+    # Find the nested models that must be unset as a whole. Unsetting only `tls.cert` could leave `tls={}`, and workers
+    # would then still build an optional `tls` model instead of using None.
     sections, deleted = [], KeySet()
     for whole in sorted(it.key for it in assignments if not (it.is_unset or it.for_s)):
         for key in _list_sections(whole, look_up(stored, whole), skipped=surplus):

@@ -55,7 +55,8 @@ class OldVersions:
         if not may_differ(status):
             return []
         scopes = tuple(filter(self._store.journals, worker_scopes))
-        # Cache by what decides the result, because most workers of a large fleet have the same scopes and version.
+        # Cache the result, because most workers of a large fleet have the same scopes and the same support for dict
+        # entries (`status.entries`), and nothing else affects the comparison.
         kind = scopes, status.entries
         if kind not in self._keys:
             self._keys[kind] = self._compare(scopes, reads_entries=status.entries)

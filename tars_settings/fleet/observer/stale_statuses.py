@@ -40,13 +40,12 @@ class StatusAges:
 
     def record(self, topic: str, at: int, now: Now, skew_s: float) -> bool:
         """Watch the status of an online worker whose clock is *skew_s* ahead. Return whether it is already stale."""
-        # A worker's lagging clock makes its statuses look older than they are, so subtract the lag from their age. Add
-        # nothing for a clock that was ahead: if it has been corrected since, fresh statuses would look stale.
+        # Ignore a clock that was ahead: it may have been corrected since, and fresh statuses would then look stale.
         lag_s = max(0.0, -skew_s)
+        # A worker's lagging clock makes its status look older than it is, so subtract the lag from the age.
         written_s = now.s - max(0.0, now.unix_s - at - lag_s)
         recent = self._written_s.setdefault(topic, {})
-        # A status that arrives again must not look fresher than before, so keep the earlier of the two times. The new
-        # time can be the earlier one, because the monotonic clock may stop while this host is suspended.
+        # If the same status has arrived before, keep the earlier time, so that a repeat cannot make it look fresher.
         written_s = min(written_s, recent.pop(at, math.inf))
         recent[at] = written_s
         if len(recent) > MAX_REMEMBERED:

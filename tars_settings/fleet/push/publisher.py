@@ -106,8 +106,8 @@ class Publisher:
         with exclusive(self._lock_path, TIMEOUT_S):
             self._read_earlier_pushes(scope, signer.key_id)
             recording = Recording(self._observer.store.topics.journal(scope, signer.key_id))
-            # `recording` collects the messages on our journal's topic, to detect concurrent pushes later. Start it and
-            # take the snapshot under one lock, or a push that arrives in between would be in neither.
+            # Start recording our journal's messages and take the snapshot under one lock. Otherwise both could miss a
+            # concurrent push, and the conflict would go undetected.
             with self._client.signal.lock:
                 self._observer.recordings.add(recording)
                 pushes = self._observer.snapshot().pushes
@@ -116,8 +116,8 @@ class Publisher:
             store = pushes.store
             journals, topics = store.journals(scope), store.topics
             repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
-            # `repaired` holds the topics that the broker had lost. If it had lost the trust document, a scope without
-            # journals may not be new, but may have lost them all. So treat that scope as repaired too.
+            # If the broker had lost the trust document, it may also have lost all journals of this scope. So treat an
+            # empty scope as one that has lost data, rather than as a new one.
             if not journals:
                 repaired |= self._repaired_topics & {topics.trust}
             # A push that repeats our latest one is normally skipped. Never skip it if the broker had lost messages:

@@ -96,8 +96,7 @@ def next_epoch(
             elif journal.writer_id == writer_id and any(map(pushed.overlaps, delta.keys)):
                 reused_epochs.append(delta.epoch)
     epoch = max(highest + 1, _count_time(counted, highest, now_unix_s, trust))
-    # `last_epoch` ignores an epoch that is more than `MAX_EPOCH_GAP` ahead of the others. Advance by at most half of
-    # that gap, so that the new epoch is not ignored.
+    # Limit the jump, because `last_epoch` ignores an epoch that is more than `MAX_EPOCH_GAP` above the others.
     epoch = min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2)
     return max([epoch, *reused_epochs])
 
@@ -124,15 +123,14 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
     age_s = now_unix_s - start_unix_s
     count = age_s if age_s <= limit else 0
     for delta in sorted(deltas, key=attrgetter("epoch", "pushed_at")):
-        # A delta with `signers` was copied from a removed writer (X1). Such a copy keeps its timestamp but can get a
-        # new epoch, so the timestamp does not tell when that epoch was chosen.
+        # A delta with `signers` is a copy of a removed writer's push (X1). It may pair the old timestamp with a new
+        # epoch, so counting from that timestamp would add too many seconds.
         is_timestamp_reliable = not delta.signers and earliest_unix_s <= delta.pushed_at <= latest_unix_s
         if is_timestamp_reliable:
             elapsed_s = now_unix_s - delta.pushed_at
         elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
-            # The new epoch must keep growing from this unusually high one, even though the push's timestamp may lie in
-            # the future. The modulo keeps the elapsed time from being negative, yet it still grows by 1 each second,
-            # and is the same for all writers.
+            # This push's epoch is far ahead, so count from it even though its timestamp is unreliable. The modulo turns
+            # a timestamp in the future into a positive number that still grows by 1 each second.
             elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
         else:
             continue
