@@ -121,8 +121,8 @@ def probe(server: BrokerAddress, runtime: Runtime, topics: Topics, scope: str) -
 
     Raises BrokerError if the server is unreachable or stops responding.
     """
-    # Some brokers deny a topic by closing the session, or by refusing a login whose last will uses the topic. A session
-    # can also drop by chance, so try twice before concluding that the topic is denied.
+    # Some brokers deny a topic by dropping the connection or refusing the login. A connection can also drop by chance,
+    # so try twice before concluding that the topic is denied.
     for _ in range(2):
         try:
             with watch(server, runtime, new_topic(topics, scope), is_publisher=True) as session, session.published():
@@ -182,8 +182,8 @@ class FreshnessGuard:
                 if verdict is ProbeResult.STALE:
                     raise BrokerError(describe_stale(server))
                 return
-            # The probe was not delivered, so either an ACL denies its topic or the server is faulty. `_allowed` is a
-            # scope in which an earlier probe was delivered, which rules out the ACLs: all servers share them.
+            # An earlier probe in this scope (`_allowed`) was delivered, and all servers share their ACLs. So this probe
+            # was not denied: the server has lost it.
             if scope == self._allowed:
                 raise BrokerError(f"{server} does not deliver new messages: check its log")
         self.unchecked = server

@@ -37,16 +37,15 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
     """Return the plans in the order of publishing. Pass *plans* sorted from the widest scope to the narrowest."""
     old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
     by_scope = {plan.scope: plan for plan in plans}
-    # A rank is a sort key. It is a tuple that ends in `inf`, so that a push can be inserted just before another: `(2,
-    # 1, -3, inf)` sorts between `(1, inf)` and `(2, inf)`.
+    # The sort key of each scope's push. Keys end in `inf` to leave room for inserting a push before another:
+    # `(2, 1, -3, inf)` sorts just before `(2, inf)`.
     ranks: dict[str, tuple[float, ...]] = {}
     for number, plan in enumerate(plans):
         above = snapshot.scopes_above(plan.scope)
         wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
         if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
-            # Insert this push just before `successor`. Among the pushes inserted there, `len(above)` puts wider scopes
-            # first. `-number` puts the group with higher precedence first, so that a worker in two groups never briefly
-            # gets the other group's value.
+            # Sort just before `successor`. Ties go to the wider scope (`len(above)`), and then to the group with higher
+            # precedence (`-number`), so that a worker in two groups never briefly gets the losing group's value.
             ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
         else:
             ranks[plan.scope] = (number, math.inf)
@@ -126,9 +125,8 @@ def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> 
         return True
     if earlier[_Passing.VALUE]:
         return False
-    # Suppose that a service sets `tls.cert`, and one of its groups sets `tls.port`. Choose the order in which workers
-    # never hold the port without the certificate: the group's push goes first if `tls` is removed, and last if `tls` is
-    # added.
+    # Prefer the order in which workers never hold only a part of a section that is being removed or added, such as
+    # `tls.port` without `tls.cert`.
     if later[_Passing.PART_OF_REMOVED_SECTION]:
         return True
     return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]

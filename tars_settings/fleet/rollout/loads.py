@@ -124,9 +124,8 @@ class Loads:
             if not host.ended.issuperset(process.running):
                 host.awaits_successor = True
         else:
-            # The host's last process has exited, perhaps because a callback restarts it to apply the values. So if it
-            # ran a callback, make the stage wait for a new process on this host.
-            # Do not wait for a pod: its replacement has another instance name, so this host never returns.
+            # A callback may have ended this host's last process to restart it with the new values, so the stage must
+            # wait for the new process. A pod is not awaited, because it returns under another name.
             will_return = process.has_run_callback and not is_pod(worker)
             self._hosts[worker.instance] = _Host(awaits_successor=will_return)
 

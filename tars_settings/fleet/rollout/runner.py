@@ -79,7 +79,7 @@ class Runner:
         pipeline, plan, values = self._pipeline, self._plan, self._plan.changes.values
         if not plan.force:
             self._session.require_snapshot(plan.service)
-        # Check the values against the schemas only. Workers validate them later, while the rollout runs.
+        # Do not ask workers to validate the values yet: they do so while the rollout runs.
         promotion = pipeline.plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
         snapshot = self._session.snapshot(plan.service)

@@ -120,8 +120,8 @@ class StatusPublisher:
         self._next_refresh_s = now.s + MAX_STATUS_AGE_S
         stamped = replace(status, at=int(now.unix_s))
         self._read_back.on_published(stamped, now.s)
-        # The worker subscribes to its own status topic, so the broker sends each status back. Unless a check of the
-        # retained status is scheduled, turn that echo off to save bandwidth.
+        # The worker subscribes to its own status to check that the broker has stored it. No check is scheduled now,
+        # so save bandwidth: stop the broker from sending each status back.
         if self._read_back.next_s == math.inf:
             self._stop_echo(may_unsubscribe=now.s >= self._read_back.watch_until_s and not self.has_name_clash)
         message = self.to_message(stamped)
@@ -142,8 +142,8 @@ class StatusPublisher:
         if not (transport and self._client.may_read(self._topic)):
             self._read_back.cancel()
         elif self._read_back.poll(now_s):
-            # Subscribing makes the broker send the retained status. This worker has published that status itself, so
-            # with `skip_own=True` (MQTT's No Local option), some brokers would not send it.
+            # Subscribing makes the broker send the retained status. Do not pass `skip_own=True`: some brokers would
+            # then withhold the status, because this worker has published it.
             transport.subscribe([self._topic])
             self._is_echoed = True
 

@@ -66,9 +66,8 @@ def _with_markers(entry: StoredDelta, first_epochs: Mapping[str, int]) -> list[S
             if first_epoch is not None and first_epoch <= delta.epoch:
                 needs_marker.add(key)
         elif key < ENTRY:
-            # Version 0.4.0 applies a delta's keys alphabetically, so this entry of a dict such as `QUOTAS` comes before
-            # `_entry.QUOTAS`, the marker that clears the dict. The marker would delete the new entry, so it must go
-            # into an earlier delta.
+            # Version 0.4.0 applies a delta's keys alphabetically. It would set an entry of `QUOTAS` first, and then
+            # delete it again at `_entry.QUOTAS`, the marker that clears the dict. So the marker needs an earlier delta.
             above_early_entries.update(keys_above(key))
 
     result = []
@@ -164,8 +163,7 @@ def values_of_old_worker(
             journal_key = to_journal_key(key)
             is_replaced = later.is_replaced(journal_key, 0, is_temporary)
             later.add(journal_key, 0, is_temporary)
-            # Also skip a key that the old version could not decode, which leaves its `_entry.` prefix in place. Such a
-            # key matches no setting there.
+            # A key that still starts with `_entry.` is one that the old version cannot decode, so it sets nothing.
             if is_ended or is_replaced or key.startswith(ENTRY):
                 continue
             value = delta.values.get(key, UNSET)

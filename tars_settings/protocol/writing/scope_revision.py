@@ -44,8 +44,8 @@ def unseen_epochs(journals: Collection[Journal], revision: int) -> set[int]:
     """Return the epochs of the pushes that a reader of *revision* may not have seen."""
     pushes = _list_pushes(journals, revision)
     late = _late_epochs(pushes)
-    # A revision is the highest epoch plus the number of late pushes, which are those that arrived out of order. So it
-    # shows how many late pushes the reader has seen, but not which. Unless it has seen all, count all as unseen.
+    # Each late (out-of-order) push adds 1 to the revision, so *revision* tells how many of them the reader has seen,
+    # but not which. If the reader has missed any, count them all as unseen.
     has_all = not late or revision >= pushes[0].epoch + len(late)
     newer = {delta.epoch for journal in journals for delta in journal.deltas if delta.epoch > revision}
     return newer if has_all else newer.union(late)
@@ -59,8 +59,8 @@ def place_after(journals: Collection[Journal], delta: Delta) -> Delta:
     highest = last_epoch(journals)
     pushes = _list_pushes(journals, highest)
     epoch = max(delta.epoch, highest + len(_late_epochs(pushes)) + 1)
-    # A compare-and-swap treats a push that arrived out of order as unseen until some delta lists it in `merged`. List
-    # even the pushes that earlier deltas have listed, because compaction may drop those deltas.
+    # `merged` tells readers which out-of-order pushes this writer has seen. Repeat those that earlier deltas have
+    # listed, because compaction may drop the earlier deltas.
     merged = sorted(set(_skipped_epochs(pushes)))[-MAX_MERGED:]
     return replace(delta, epoch=epoch, after=highest if highest < epoch - 1 else 0, merged=tuple(merged))
 

@@ -199,8 +199,8 @@ def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
 def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
     rows = defaultdict[_Label, _Members](list)
     for cohort in cohorts:
-        # Do not use `group_scopes`. It omits a group that has the same name as the worker, which would then be missing
-        # from that group's row.
+        # Use the groups that the worker reports. Its `group_scopes` would omit the group `berlin` if the host is also
+        # called `berlin`, and the worker would be missing from that group's row.
         names = dict.fromkeys(filter(is_name, cohort.first.status.groups))
         labels = [_Label("group", name=name, scope=f"{service}@{name}") for name in names]
         if not labels:
