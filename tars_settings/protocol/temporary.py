@@ -134,14 +134,13 @@ class TemporaryValues:
         The span is empty once the monotonic clock shows that the whole TTL has elapsed.
         """
         if now.s < arrival.s + period.for_s:
-            # The TTL has not really elapsed, so a wrong wall clock has expired the value. For a value pushed at 12:00
-            # for ten minutes, that shows once the clock is corrected to any time before 12:10.
+            # By the monotonic clock, the TTL is still running, so a wrong wall clock has expired the value. Count the
+            # expiry as early once the wall clock is set back to before the value's end time.
             return _EarlySpan(end_unix_s=ends_at(period))
         if now.s >= self._loaded_s + period.for_s:
             return _EarlySpan()
-        # The value arrived before this process started, so its age was estimated from a wall clock that may have been
-        # wrong. A value pushed at 12:00 for ten minutes has expired early if the clock now reads 12:00 to 12:10.
-        # A clock that always lags may have recorded the arrival at 11:55. The ten minutes then end at 12:05.
+        # The value arrived before this process started, so only the wall clock, which may have been wrong, dates its
+        # arrival. Count the expiry as early while the clock is within the TTL, as measured from both push and arrival.
         end_unix_s = min(ends_at(period), arrival.unix_s + period.for_s)
         return _EarlySpan(period.at, end_unix_s - _ROUNDING_S)
 

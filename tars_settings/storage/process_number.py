@@ -114,8 +114,8 @@ class ProcessNumber:
 
         Returns None otherwise. Takes no lock.
         """
-        # If our lock file was deleted, another user may have recreated the directory. The lock file of number 1 could
-        # then be that user's, so do not trust it.
+        # Distrust the directory once our lock file has been deleted: another OS user may have recreated the directory,
+        # with a lock file of their own.
         if self._path is None or self.is_deleted():
             return None
         try:

@@ -33,8 +33,8 @@ class NewPushes:
             pushes = [push for push in self._list_pushes(snapshot) if not push.is_revoked]
         new = [push for push in pushes if _identify(push) not in self._seen]
         if is_trust_new:
-            # `_seen` has separate entries for a push and for its revocation. Drop the outdated entries, or a revoked
-            # push that `keys revoke --since` has restored would count as already seen.
+            # Start `_seen` afresh, so that a push is reported again if the new trust document has undone its
+            # revocation.
             self._seen.clear()
         self._seen.update(map(_identify, pushes))
         return News(new, snapshot)

@@ -54,8 +54,8 @@ class _Writer:
         self._ends = list(accumulate((journal.last_epoch for journal in journals), max))
         whole: set[int] = set()
         partial: set[int] = set()
-        # Reverse the journals, so that the least compacted one comes last. `without_repeats` keeps only the last copy
-        # of a repeated delta, and a copy from a more compacted journal could count as partial.
+        # A delta can be in several journals, and compaction may have cut parts from the later copies. `without_repeats`
+        # keeps the last copy in the list, so reverse the list to keep the most complete copy.
         for journal in without_repeats(journals[::-1]):
             for delta in journal.deltas:
                 if delta.epoch > journal.complete_since:

@@ -182,8 +182,8 @@ class OperatorClient(Client):
             if not (self.tolerates_drops and self._wildcards.suspects_full_queue):
                 raise
             self.report_dropped_messages()
-            # The wildcards' messages have overfilled the broker's queue. The call above has stopped the client from
-            # requesting them again, so a second read can succeed.
+            # The wildcard subscriptions returned more messages than the broker could queue. Read again:
+            # `report_dropped_messages` has told the client not to repeat those subscriptions.
             self._read(timeout_s, (), max_duration_s, is_retried=is_retried)
         if self._count_short_reads():
             self.report_dropped_messages()
@@ -201,8 +201,8 @@ class OperatorClient(Client):
         """Block until the broker has resent the messages of some of the handler's wildcards. Raises BrokerError."""
         with self.signal.lock:
             self.send(_WildcardsRequested(tuple(wildcards)))
-            # Name only the trust document. By default the read also requests every journal, and those would take up the
-            # room in the broker's queue that the wildcards' messages need.
+            # Pass only the trust document's topic. With no topics, `_read` would request every journal too, which could
+            # fill the broker's queue and crowd out the wildcards' messages.
             self._read(timeout_s, (self.peer.store.topics.trust,), MAX_DURATION_S, is_retried=True, quiet_s=quiet_s)
             if self._count_short_reads():
                 self.catch_up(timeout_s)
@@ -233,9 +233,8 @@ class OperatorClient(Client):
         transport, topics = self.transport, self.peer.store.topics
         self.read_again([topics.journal("+", "+")], timeout_s, LONG_QUIET_S if self.is_broker_late else 0)
         has_waited = self.peer.last_quiet_s >= LONG_QUIET_S
-        # Request the trust document through a wildcard, as a probe: if it does not arrive, the broker is dropping
-        # messages. Skip the probe if no wildcard has returned anything, because on brokers such as RabbitMQ it would
-        # always fail.
+        # Detect dropped messages by requesting a marker: the trust document, through a wildcard. First require that
+        # some wildcard has returned a message, because on brokers such as RabbitMQ none ever does.
         expects_marker = self._wildcards.found_count > 0 and self.peer.is_stored(topics.trust)
         if expects_marker and not self._read_marker(timeout_s) and self.transport is transport:
             raise BrokerError(DROPPED_MESSAGES)
@@ -263,9 +262,8 @@ class OperatorClient(Client):
         end_s = time.monotonic() + timeout_s
         while self.signal.wait(seem_stored, end_s - time.monotonic()):
             with self.signal.lock:
-                # Catch up on all topics, not only on *topics*. A partial catch-up could count a message as stored when
-                # another peer has just republished it, although the broker has only forwarded that message and not
-                # retained it.
+                # Catch up on all topics. A catch-up on *topics* alone could mistake a message that the broker has only
+                # forwarded from another client for one that the broker has retained.
                 self.catch_up(timeout_s)
                 if seem_stored():
                     return True
@@ -277,8 +275,8 @@ class OperatorClient(Client):
         start_s = time.monotonic()
         retry_s = timeout_s if self.runtime.retry_s is None else self.runtime.retry_s
         retry_until_s = start_s + min(retry_s, max_duration_s)
-        # The peer's times are on the runtime's clock, which tests replace. Adding this offset converts them to
-        # `time.monotonic()`.
+        # This offset converts `peer.progress_s` to `time.monotonic()`. The two clocks differ if a test fakes the
+        # runtime's clock.
         offset_s = start_s - self.runtime.clock.monotonic()
         with self.signal.lock:
             completed_before = self.peer.completed_catch_ups
@@ -475,8 +473,8 @@ class OperatorClient(Client):
                 self._handler.receive(message)
             case Flush() if self._subscriptions:
                 for topic in filter(self._may_subscribe, self._handler.optional_topics()):
-                    # After its socket was full, mosquitto holds back retained messages until the next subscription. So
-                    # subscribe to a topic that has no retained message of its own, only to release them.
+                    # Once its send buffer has filled up, mosquitto holds back the remaining retained messages until the
+                    # client subscribes again. This subscription serves only to release those messages.
                     self._subscriptions.connection.subscribe([topic])
             case Reconnect(cause):
                 # Handling the disconnect sets `connect_problem`, and `skip_backoff` clears it. Hold the lock across

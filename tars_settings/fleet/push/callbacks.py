@@ -74,8 +74,8 @@ def update_calls(result: PushResult, latest: PushResult) -> PushResult:
     loading = {call.worker for call in result.running}
     failed = tuple(failure for failure in latest.failed if failure.worker in loading)
     failed_names = {failure.worker for failure in failed}
-    # If a worker has gone silent, the outcome of its callback is unknown. Keep that callback in `running`, or it would
-    # look as if it had succeeded.
+    # If a worker is offline or has not responded, the outcome of its callback is unknown. Keep the callback in
+    # `running`, or it would look as if it had succeeded.
     unheard = {*latest.waiting, *latest.offline} - {call.worker for call in latest._interrupted} - failed_names
     return replace(
         result,

@@ -68,7 +68,7 @@ def _describe_remedy(note: Note, worker: Worker) -> str:
         # Pods are disposable, and one with `TARS_SETTINGS_FOLLOW=no` does not report its exit. It may be long gone, so
         # also say how to remove it from the list of workers.
         return f"{text}. {if_retired}" if is_pod(worker) else text
-    # The only problem that an exited worker can have is the exception that ended it, so give advice on a crash.
+    # A worker that has exited is listed with a problem only if it crashed.
     if has_reported_exit(worker):
         return f"Check its log. If a push caused the crash, roll that back. Then start it. {if_retired}"
     # Do not suggest a push or a rollback: an offline worker's status stays the same until the worker returns.
