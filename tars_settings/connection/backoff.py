@@ -8,7 +8,7 @@ from tars_settings.connection.address import BrokerAddress
 
 FIRST_DELAY_S = 1.0
 MAX_RECONNECT_DELAY_S = 4.0
-"""The longest delay while the broker is down. Workers reconnect within 10 s of its return, even with one retry."""
+"""The cap while the broker is unreachable. Workers reconnect within 10 s of its return, even with one retry."""
 MAX_METERED_DELAY_S = 30.0
 """Replaces `MAX_RECONNECT_DELAY_S` on a metered link, where even a refused connection costs data."""
 MAX_UNSTABLE_DELAY_S = 60.0

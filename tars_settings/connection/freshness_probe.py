@@ -2,7 +2,7 @@
 
 A cluster node can forward live messages while its retained messages stay frozen. Reading from such a node succeeds, so
 only a write to a new topic reveals the fault. If that write is forwarded live but not retained, the server is stale. If
-it is not even forwarded, the write was denied.
+it is not even forwarded, the write was probably denied.
 """
 
 import time

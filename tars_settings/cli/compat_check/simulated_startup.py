@@ -229,7 +229,7 @@ def _variables_from(source: str, keyed: Sequence[tuple[str, LocalInput]]) -> dic
             # The worker did not disclose this value, so `_Substitutes` supplies a placeholder instead.
             continue
         # Skip an environment variable that neither the new class (`new_key`) nor the running class (`local.key`) uses.
-        # The variable of a removed setting is kept, because the new class may reject it as an extra field.
+        # The variable of a removed setting is kept, because its enclosing model may reject it as an extra field.
         if source == ENVIRONMENT and not new_key and not local.key:
             continue
         variables[local.variable] = "unknown" if local.value is UNSET else str(local.value)
