@@ -32,8 +32,8 @@ class Saver:
     def save(self, save_handler: Callable[[], None], clock: Clock) -> None:
         """Persist the handler's state and the unsaved topics. A failure sets `problem` and schedules a retry."""
         problem = ""
-        # Run `save_handler` first. An operator's handler archives old pushes from the saved topics, which
-        # `_save_topics` overwrites.
+        # Run `save_handler` first. An operator's archive finds dropped pushes by comparing with the saved topics,
+        # so it must be on disk before `_save_topics` overwrites them.
         for save in (save_handler, partial(self._save_topics, self._unsaved)):
             try:
                 save()

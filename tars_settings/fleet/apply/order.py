@@ -44,8 +44,8 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
         above = snapshot.scopes_above(plan.scope)
         wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
         if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
-            # Sort just before `successor`. Ties go to the wider scope (`len(above)`), and then to the group with higher
-            # precedence (`-number`), so that a worker in two groups never briefly gets the losing group's value.
+            # Sort just before `successor`. Ties go to the wider scope (`len(above)`), and then to the later plan
+            # (`-number`).
             ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
         else:
             ranks[plan.scope] = (number, math.inf)
@@ -125,8 +125,8 @@ def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> 
         return True
     if earlier[_Passing.VALUE]:
         return False
-    # Prefer the order in which workers never hold only a part of a section that is being removed or added, such as
-    # `tls.port` without `tls.cert`.
+    # Workers may have to hold only one scope's part of a section, such as `tls`, between two pushes. The wider scope's
+    # part works alone, so remove that part last, and add it first.
     if later[_Passing.PART_OF_REMOVED_SECTION]:
         return True
     return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]

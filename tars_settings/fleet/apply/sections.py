@@ -35,8 +35,8 @@ def plan_pruning(
     temporary = [it.key for it in assignments if it.for_s and not pruned.overlaps(it.key)]
     staying, headings = KeySet([*listed, *kept, *temporary]), KeySet(empty_sections)
 
-    # Find the nested models that must be unset as a whole. Unsetting only `tls.cert` could leave `tls={}`, and workers
-    # would then still build an optional `tls` model instead of using None.
+    # Find the nested models that must be unset as a whole. If `tls` was pushed as one object, unsetting its fields
+    # leaves `tls={}`, and workers would then still build an optional `tls` model instead of using None.
     sections, deleted = [], KeySet()
     for whole in sorted(it.key for it in assignments if not (it.is_unset or it.for_s)):
         for key in _list_sections(whole, look_up(stored, whole), skipped=surplus):

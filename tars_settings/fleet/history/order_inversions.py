@@ -50,7 +50,8 @@ def find_inversions(store: JournalStore, scope: str, now_unix_s: float) -> Itera
             seen = _last_seen_epochs(store.journals(scope))
         if winner.epoch > loser.epoch and _follows(winner.epoch, loser.epoch, seen):
             continue
-        # The inversion is certain if the winner's writer cannot have seen the loser.
+        # The inversion is certain if the winner's writer cannot have seen the loser. A push records only the highest
+        # epoch that its writer had seen, so the writer may have seen any lower one too.
         is_unseen = winner.epoch == loser.epoch or max(seen[winner.epoch]) < loser.epoch
         # If it is not certain, skip a loser that is dated in the future: no new push could clear that warning.
         if is_unseen or not is_in_future(loser.at, now_unix_s):

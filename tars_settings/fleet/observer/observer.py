@@ -244,8 +244,8 @@ class Observer(ClientHandler):
         """Follow a larger part of the fleet. It is complete after the next catch-up."""
         with self.client.signal.lock:
             self.focus = focus
-            # Queue the new scopes until the client has subscribed to their topics. Adding them now would start a
-            # catch-up that could end before their messages arrive.
+            # Queue the new scopes until the client has subscribed to the new wildcards. Adding them now would start a
+            # catch-up that could end before the wildcards' messages arrive.
             self._new_scopes |= set(filter(focus.includes, self._found_scopes.union(cached_scopes))) - self.store.scopes
 
     def departures(self, since_s: float) -> list[Departure]:

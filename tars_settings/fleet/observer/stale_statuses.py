@@ -46,6 +46,7 @@ class StatusAges:
         written_s = now.s - max(0.0, now.unix_s - at - lag_s)
         recent = self._written_s.setdefault(topic, {})
         # If the same status has arrived before, keep the earlier time, so that a repeat cannot make it look fresher.
+        # The new estimate can be the earlier one, because the monotonic clock may stop while this host is suspended.
         written_s = min(written_s, recent.pop(at, math.inf))
         recent[at] = written_s
         if len(recent) > MAX_REMEMBERED:

@@ -221,8 +221,8 @@ class Prediction:
         is_hidden = is_hidden_now or any(part.local for part in parts)
         if is_hidden:
             yield Cause("hidden", key, local.source if local else "")
-        # A local source may override some entries of the dict, so warn. For a single pushed entry that is already
-        # reported as `hidden`, the warning would add nothing.
+        # A local source may override some entries of the dict, so warn. A whole dict also changes the entries that it
+        # omits. For a single pushed entry that is already reported as `hidden`, the warning would add nothing.
         if local and (is_in_object or not is_hidden):
             yield Cause("merged", local.key, local.source)
 
