@@ -42,7 +42,8 @@ def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assign
             continue
         # The operator means to end a temporary value by cancelling it, or by pushing its key permanently.
         is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested_keys)
-        # List every temporary value that a rollback ends, because the operator may not expect any of them to end.
+        # If a rollback restores permanent values, list every temporary value that it ends, because the operator may
+        # not expect any of them to end.
         if restores_values or not is_intended:
             ended.append(assignment)
     return tuple(ended)

@@ -52,7 +52,8 @@ class _Host:
     awaits_successor: bool = False
     """Whether the host must start a new process before the stage can pass.
 
-    That is so if a process has left during a callback, or if the host's last process has exited after running one.
+    That is so if a process has left during a callback, or if the host's last process has exited after running one. A
+    pod is not awaited after its last process exits.
     """
 
     def record_arrival(self, now_s: float) -> None:

@@ -79,7 +79,8 @@ class Runner:
         pipeline, plan, values = self._pipeline, self._plan, self._plan.changes.values
         if not plan.force:
             self._session.require_snapshot(plan.service)
-        # Do not ask workers to validate the values yet: they do so while the rollout runs.
+        # Do not ask workers to validate the values yet: they do so from the second stage on. So only the first group
+        # gets values that no worker has validated.
         promotion = pipeline.plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
         snapshot = self._session.snapshot(plan.service)

@@ -35,7 +35,8 @@ def _find_sync_problem(worker: Worker, store: JournalStore, now_unix_s: float) -
         return None
     if store.cipher.read_key_id not in worker.status.read_keys:
         # The worker lacks the current fleet key. Add a note only if the worker does not report that itself, or the
-        # problem would be listed twice. Problems have no codes, so compare their text.
+        # problem would be listed twice. Problems have no codes, so compare their text. If another release words the
+        # problem differently, it is merely listed twice.
         own_reports = {KEY_ROTATED, foreign_trust(store.topics.trust)}
         return Note(worker.name, "old key") if own_reports.isdisjoint(worker.status.problems) else None
     if worker.status.state == "catching up":

@@ -160,8 +160,9 @@ class ScopeUsage:
         if self._has_shown_value(holding, shown):
             return None
 
-        # The value differs, although no scope overrides this key. If the defaults are equal, the cause is a push to a
-        # sibling key: a group's `audio.gain` turns `audio=None` into a model, which gives `audio.rate` its default.
+        # The value differs, although no scope overrides this key. If the defaults are equal, another scope may still be
+        # the cause. A group's `audio.gain` turns `audio=None` into a model, which gives `audio.rate` its default. A
+        # scope can also empty a dict.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
         own = view.application.classes.settings.get(key)
         usual = self._classes.settings.get(key)
