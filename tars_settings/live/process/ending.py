@@ -24,7 +24,7 @@ from tars_settings.storage.process_number import Record
 MAX_STARTUP_WAIT_S = 5.0
 """How long startup waits for the broker at most: after a crash, or for a required value."""
 WAIT_AFTER_KILL_S = 1.0
-"""The shorter wait after a process that left no record of its exit.
+"""The shorter wait after a process that left no record of its exit, if the service has no cached journals.
 
 It may have crashed in native code, but many jobs also end that way normally, as by `os._exit`.
 """

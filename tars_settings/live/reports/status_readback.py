@@ -122,7 +122,8 @@ class StatusReadBack:
             return Found.CURRENT if status == published else Found.OUTDATED
         previous, self._foreign = self._foreign, status
         # Another process has used our name. That is a clash only if it is still running, which shows in a second status
-        # from that process, or in a status that is no older than our first one.
+        # from that process, or in a status that is no older than our first one. If its clock is behind, only the
+        # second status shows the clash.
         has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
         return Found.NAME_CLASH if has_advanced or status.at >= self._first_at else Found.OUTDATED
 

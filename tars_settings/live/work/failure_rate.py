@@ -16,7 +16,7 @@ from tars_settings.live.work.shared_counts import WINDOW_S, Window
 MIN_FAILING_S = 10
 """How many different seconds must have a failure. Failures in fewer seconds may be chance, or one short outage."""
 FORGIVEN_FAILURES_PER_WINDOW = 5
-"""How many failures are ignored. The window is judged every second, so chance alone would otherwise raise alarms."""
+"""The fewest failures to ignore. The window is judged every second, so chance alone would otherwise raise alarms."""
 FORGIVEN_S = 3
 """How many of the worst seconds are ignored.
 
