@@ -38,7 +38,8 @@ def shadowed_values(assignments: Sequence[Assignment]) -> list[tuple[Assignment,
 def _find_shadowed(own: Sequence[Assignment], stronger: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
     """Return each of a scope's *own* assignments that is overridden, paired with the last one that overrides it.
 
-    *stronger* are the assignments of the scopes with a higher precedence.
+    *stronger* are the assignments of the scopes with a higher precedence. Those that only repeat a value do not
+    override it.
     """
     stronger_fields = {top_level_field(assignment.key) for assignment in stronger}
     contested = [assignment for assignment in own if top_level_field(assignment.key) in stronger_fields]
@@ -82,8 +83,8 @@ def _find_winners(
         # Blame the assignments that added entries, because they have turned this scope's value into a dict. For
         # example, a stronger `audio.gain=1` overrides `audio=null`.
         return adding
-    # A stronger scope has erased the key, as `audio=null` erases `audio.gain`. An erased key has no entry in `origins`,
-    # so blame every stronger assignment that overlaps the key.
+    # Suppose that a stronger `audio=null` erases `audio.gain`, and `audio.rate=2` then turns the null into a dict. Now
+    # `origins` has no entry for `audio.gain`, so blame every stronger assignment that overlaps the key.
     return [other for other in stronger if overlap(other.key, shadowed.key) and not other.is_unset]
 
 

@@ -134,8 +134,8 @@ class TemporaryValues:
         The span is empty once the monotonic clock shows that the whole TTL has elapsed.
         """
         if now.s < arrival.s + period.for_s:
-            # By the monotonic clock, the TTL is still running, so a wrong wall clock has expired the value. Count the
-            # expiry as early once the wall clock is set back to before the value's end time.
+            # By the monotonic clock, the TTL is still running, so only the wall clock has expired the value. Count the
+            # expiry as early if the wall clock is set back to before the value's end time.
             return _EarlySpan(end_unix_s=ends_at(period))
         if now.s >= self._loaded_s + period.for_s:
             return _EarlySpan()

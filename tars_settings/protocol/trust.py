@@ -130,7 +130,10 @@ class Trust(Struct, frozen=True, dict=True):
     newest_with_old_keys: Signed | None = None
     """The latest document that lists rotated read keys. It is kept because an older version's successor omits them."""
     later_roots: tuple[str, ...] = ()
-    """The ids of the root keys that must follow the first one. A rotation to any other root is ignored (T7)."""
+    """The pinned ids of the root keys that must follow the first one, in order (T7).
+
+    Until all of those keys have followed, a rotation to any other root is ignored.
+    """
 
     @property
     def fleet_id(self) -> str:

@@ -82,6 +82,7 @@ def prune(
         kept.append(without_keys(entry, dropped) if dropped else entry)
 
     # The history is now incomplete up to `last_old_epoch`, because past states need the values that were dropped.
+    # Dropping only a redundant unset loses no history.
     if any(superseded_keys):
         complete_since = max(complete_since, last_old_epoch)
     return [*kept, *entries[number_old:]], complete_since

@@ -96,7 +96,8 @@ def next_epoch(
             elif journal.writer_id == writer_id and any(map(pushed.overlaps, delta.keys)):
                 reused_epochs.append(delta.epoch)
     epoch = max(highest + 1, _count_time(counted, highest, now_unix_s, trust))
-    # Limit the jump, because `last_epoch` ignores an epoch that is more than `MAX_EPOCH_GAP` above the others.
+    # Limit the jump, because `last_epoch` ignores an epoch that is more than `MAX_EPOCH_GAP` above both `FREE_EPOCHS`
+    # and the other epochs.
     epoch = min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2)
     return max([epoch, *reused_epochs])
 
@@ -130,7 +131,8 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
             elapsed_s = now_unix_s - delta.pushed_at
         elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
             # This push's epoch is far ahead, so count from it even though its timestamp is unreliable. The modulo turns
-            # a timestamp in the future into a positive number that still grows by 1 each second.
+            # a timestamp in the future into a positive number that still grows by 1 each second. All writers get the
+            # same number.
             elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
         else:
             continue
