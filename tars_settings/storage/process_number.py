@@ -110,9 +110,9 @@ class ProcessNumber:
         self._amend(_STOPPED)
 
     def find_vacancy(self) -> int | None:
-        """Return a value that identifies the last holder of number 1, if that process has exited without a crash.
+        """Return a value that identifies the last holder of number 1, if that process has recorded a clean end.
 
-        Returns None otherwise. Takes no lock.
+        That is so if it has closed its settings, or exited without a crash. Returns None otherwise. Takes no lock.
         """
         # Distrust the directory once our lock file has been deleted: another OS user may have recreated the directory,
         # with a lock file of their own.
