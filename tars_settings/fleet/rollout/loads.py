@@ -57,7 +57,7 @@ class _Host:
     """
 
     def record_arrival(self, now_s: float) -> None:
-        """Record a new process. If it is the host's first, or an awaited one, give it time to report a callback.
+        """Record a new process. Give the host's first new process, or an awaited one, time to report a callback.
 
         Other processes get no such time. A busy pool starts new ones all the time, so the wait would never end.
         """

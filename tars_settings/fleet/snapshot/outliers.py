@@ -107,8 +107,8 @@ class ScopeUsage:
             if self._rejects_shown_value(holding):
                 rejecting += views
             if not views[0].is_synced:
-                # These workers still lack some pushes. `_find_unconfirmed` below lists them as `pending` outliers, so
-                # giving them a cause here would list them twice.
+                # These workers may lack some pushes, or cannot read the fleet's messages. `_find_unconfirmed` below
+                # lists them as `pending` outliers, so giving them a cause here would list them twice.
                 continue
             cause = self.compare(holding, setting)
             if cause:
