@@ -115,6 +115,15 @@ def test_a_pool_process_that_is_forked_after_a_failed_load_reports_it(operator, 
     wait_until(lambda: failures_of_the_replacement() == [push.epoch], TIMEOUT_S)
 
 
+def test_importing_the_hooks_outside_gunicorn_makes_no_pool():
+    program = (
+        "import tars_settings.integrations.gunicorn\n"
+        "from tars_settings.live.callbacks.pool_forks import is_gunicorn_thread\n"
+        "print(is_gunicorn_thread.get())"
+    )
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
+
+
 def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, server):
     (pool_process,) = children()
     hold("forks")
