@@ -15,6 +15,7 @@ import pytest
 
 from tars_settings.cli import pushing
 from tests.support import slow_loads
+from tests.support.command_line import read_status
 from tests.support.slow_loads import Stt, damage, hold, loaded, release, swap_model
 from tests.support.waiting import wait_until
 
@@ -153,6 +154,20 @@ def test_a_finished_worker_that_crashes_during_the_wait_fails_nothing(ann, proce
     hold("base")
     during_the_wait(crash, lambda: release("base"))
     assert ann.type(*PUSH).endswith("2 of 2 workers applied it.\n")
+
+
+@pytest.mark.posix
+def test_a_failure_counts_although_the_command_never_saw_that_load_running(ann, broker, process, join, during_the_wait):
+    starting = join("hall", Stt)
+
+    def fail_the_first_load():
+        with pytest.raises(ZeroDivisionError):
+            starting.on_change(lambda _: 1 / 0, "model", immediate=True)
+        wait_until(lambda: read_status(ann.fleet, broker, "stt", "hall").failed)
+
+    hold("base")
+    during_the_wait(fail_the_first_load, lambda: release("base"))
+    assert "stt@hall failed during the push" in ann.type(*PUSH, exit_code=1)
 
 
 @pytest.mark.posix

@@ -66,13 +66,15 @@ def _sort(calls: Iterable[WorkerKey]) -> tuple[WorkerKey, ...]:
 
 
 def update_calls(result: PushResult, latest: PushResult) -> PushResult:
-    """Return an acknowledged *result* with what the *latest* one says about its running callbacks.
+    """Return an acknowledged *result* with what the *latest* one says about its callbacks.
 
     Nothing else is updated. Otherwise the longer wait would fail a good push whenever a worker that has finished loses
     its link, or another operator pushes.
     """
-    loading = {call.worker for call in result.running}
-    failed = tuple(failure for failure in latest.failed if failure.worker in loading)
+    # A worker that crashes after it has finished does not fail the push. Any other failure does, even that of a call
+    # that began and raised between two results, and so was never seen running.
+    left_while_idle = set(latest.left) - {call.worker for call in result.running}
+    failed = tuple(failure for failure in latest.failed if failure.worker not in left_while_idle)
     failed_names = {failure.worker for failure in failed}
     # If a worker is offline or has not responded, the outcome of its callback is unknown. Keep the callback in
     # `running`, or it would look as if it had succeeded.
