@@ -141,3 +141,14 @@ def test_a_script_learns_how_the_load_has_ended(
         application.may_load.set()
         _, errors = script.communicate()
     assert (script.returncode, errors, application.model) == (exit_code, "", model)
+
+
+def test_a_script_fails_if_the_worker_exits_during_the_load(
+    ann: Person, broker: Mosquitto, application: Application
+) -> None:
+    program = [sys.executable, "-c", read_file("change/scripting.rst", "swap.py")]
+    with subprocess.Popen(program, env={**os.environ, **ann.environment}, stderr=subprocess.PIPE, text=True) as script:
+        wait_until(lambda: read_status(ann.fleet, broker, "stt", "kitchen").running)
+        application.may_stop.set()
+        _, errors = script.communicate()
+    assert (script.returncode, errors, application.model) == (1, "", "tiny")
