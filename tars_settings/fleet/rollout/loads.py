@@ -85,20 +85,17 @@ class Loads:
     def record(
         self, workers: Iterable[Worker], departures: Iterable[Departure], stages: Mapping[str, int], now_s: float
     ) -> None:
-        """Record the state of the stages' *workers*. *stages* has the revision of each stage, by scope."""
+        """Record the state of the stages' online *workers*. *stages* has the revision of each stage, by scope."""
         for departure in departures:
             if departure.is_clean:
                 self._record_exit(departure)
         for worker in workers:
-            if worker.is_online:
-                self._record_status(worker, _name_callbacks(worker.status.running, stages), now_s)
+            self._record_status(worker, _name_callbacks(worker.status.running, stages), now_s)
 
     def find_awaited(self, workers: Iterable[Worker]) -> tuple[WorkerKey, ...]:
         """Return the callbacks that keep a stage from passing. *workers* must have been recorded."""
         awaited = []
         for worker in workers:
-            if not worker.is_online:
-                continue
             process, host = self._processes[identify(worker)], self._hosts[worker.instance]
             for callback in process.running:
                 if not process.is_new or callback not in host.ended:
@@ -149,12 +146,11 @@ class Loads:
 
 
 def find_failed_callbacks(workers: Iterable[Worker], stages: Mapping[str, int]) -> list[Note]:
-    """Return a note for each callback that has failed on the values of a stage."""
+    """Return a note for each callback of the online *workers* that has failed on the values of a stage."""
     notes = []
     for worker in workers:
-        if worker.is_online:
-            for message in _name_callbacks(worker.status.failed, stages):
-                notes.append(Note(worker.name, "failed", message=message))
+        for message in _name_callbacks(worker.status.failed, stages):
+            notes.append(Note(worker.name, "failed", message=message))
     return notes
 
 
