@@ -8,6 +8,7 @@ from tars_settings.fleet.push.compare_and_swap import Rivals, find_rivals
 from tars_settings.protocol.events import Connected, Received
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.writing.epochs import FREE_EPOCHS, MAX_EPOCH_GAP
 from tests.simulator.world import TOPICS, Host
 
 
@@ -19,6 +20,10 @@ class Swap:
         self.host, self.scope, self.writer_id, self.delta = host, scope, writer_id, delta
         self.topic = TOPICS.journal(scope, writer_id)
         self.known = host.peer.store.assignments([scope])
+        self.reuses_epoch = delta.epoch > FREE_EPOCHS + MAX_EPOCH_GAP and any(
+            (assignment.writer_id, assignment.epoch) == (writer_id, delta.epoch) for assignment in self.known
+        )
+        """Whether the push reuses an epoch of its writer that is too high to count (W1, step 4)."""
         self.start_s = self.end_s = host.world.now_s
         self.rivals = Rivals((), (), ())
         self.is_reliable = not host.world.is_stormy
@@ -50,6 +55,8 @@ class Swap:
 def find_lost_update(swaps: Sequence[Swap]) -> str:
     """Describe two concurrent pushes to one broker that both succeeded for a key, or return an empty string."""
     for a, b in combinations((swap for swap in swaps if swap.is_ok and swap.is_reliable), 2):
+        if a.writer_id == b.writer_id and a.reuses_epoch and b.reuses_epoch:
+            continue  # W6 states this limit.
         is_concurrent = a.start_s <= b.end_s and b.start_s <= a.end_s and not (a.knew(b) or b.knew(a))
         # Two pushes that unset a key agree about it.
         keys = [key for key in a.delta.keys if not (key in a.delta.removed and key in b.delta.removed)]
