@@ -77,3 +77,22 @@ def test_a_worker_reconnects_over_tls_whenever_gevent_patches(fleet, startup):
         with fleet.operator() as operator:
             operator.push("web", {"volume": 6}, force=True, timeout_s=0)
         assert process.stdout.readline() == "6\n"
+
+
+def test_a_callback_keeps_running_beside_another_greenlets_event_loop(operator):
+    # gunicorn's master runs such a loop for its control socket.
+    program = """
+import asyncio
+
+async def serve():
+    live.on_change(lambda change: print(change.new.volume, flush=True))
+    print("serving", flush=True)
+    await asyncio.sleep(30)
+
+asyncio.run(serve())
+"""
+    with start(PATCH + IMPORT + START + READY + program) as process:
+        assert process.stdout.readline() == "serving\n"
+        for volume in (6, 7):
+            operator.push("web", {"volume": volume}, force=True, timeout_s=0)
+            assert process.stdout.readline() == f"{volume}\n"
