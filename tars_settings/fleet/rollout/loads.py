@@ -117,14 +117,15 @@ class Loads:
         if process is None or process.has_exited:
             return
         process.has_exited = True
+        host = self._hosts[worker.instance]
         if departure.is_host_online:
-            host = self._hosts[worker.instance]
             if not host.ended.issuperset(process.running):
                 host.awaits_successor = True
         else:
             # A callback may have ended this host's last process to restart it with the new values, so the stage must
-            # wait for the new process. A pod is not awaited, because it returns under another name.
-            will_return = process.has_run_callback and not is_pod(worker)
+            # wait for the new process. So must a stage that already awaits a successor: one that started early leaves
+            # briefly to take over the old name. A pod is not awaited, because it returns under another name.
+            will_return = (process.has_run_callback or host.awaits_successor) and not is_pod(worker)
             self._hosts[worker.instance] = _Host(awaits_successor=will_return)
 
     def _record_status(self, worker: Worker, running: list[str], now_s: float) -> None:

@@ -233,6 +233,19 @@ def test_a_process_that_is_recycled_during_its_load_leaves_it_to_its_successor()
     assert not host.is_settling
 
 
+def test_a_successor_that_started_early_is_awaited_while_it_takes_over_the_name():
+    host = Host(2)
+    host.report(2, "load")
+    host.report(3)
+    host.exit(2)
+    host.exit(3)  # To change its name, a process leaves and joins again.
+    host.now_s += loads.SETTLE_S
+    assert host.is_settling
+    host.report(4)
+    host.now_s += loads.SETTLE_S
+    assert not host.is_settling
+
+
 def test_only_the_first_new_process_of_a_pool_gets_time_to_report_a_load():
     host = Host(2)
     host.report(3)
