@@ -142,7 +142,7 @@ def test_the_json_keeps_the_unfinished_callback_of_an_offline_worker(ann, proces
 
 
 @pytest.mark.posix
-def test_a_finished_worker_that_crashes_during_the_wait_fails_nothing(ann, process, join, during_the_wait):
+def test_a_finished_worker_that_crashes_during_the_wait_fails_the_push(ann, process, join, during_the_wait):
     finished = join("hall", Stt)
 
     def crash():
@@ -152,7 +152,14 @@ def test_a_finished_worker_that_crashes_during_the_wait_fails_nothing(ann, proce
             finished.close()
 
     hold("base")
-    during_the_wait(crash, lambda: release("base"))
+    during_the_wait(crash)
+    assert "stt@hall failed during the push" in ann.type(*PUSH, exit_code=1)
+
+
+@pytest.mark.posix
+def test_a_finished_worker_that_exits_during_the_wait_fails_nothing(ann, process, join, during_the_wait):
+    hold("base")
+    during_the_wait(join("hall", Stt).close, lambda: release("base"))
     assert ann.type(*PUSH).endswith("2 of 2 workers applied it.\n")
 
 
@@ -207,6 +214,27 @@ def test_an_apply_that_repairs_a_value_is_not_blamed_while_it_loads(ann, board):
     with timeout_after_the_acknowledgement():
         assert "has not finished: callback swap_model" in ann.type("apply", "fleet.yaml")
     assert "callback swap_model is still running" in flat(ann.type("apply", "fleet.yaml"))
+
+
+def test_the_json_of_a_repeated_apply_lists_the_load_until_it_ends(ann, board):
+    hold("base")
+    Path("fleet.yaml").write_text("stt: {model: base}\nstt@board: {beam: 2}")
+    with timeout_after_the_acknowledgement():
+        ann.type("apply", "fleet.yaml")
+    running = [{"worker": "stt@board", "key": "", "message": "callback swap_model"}]
+    assert ann.read("apply", "fleet.yaml") == {"refused": [], "running": running}
+    release("base")
+    wait_until(lambda: ann.read("apply", "fleet.yaml") == {"refused": []})
+
+
+def test_a_call_for_another_scope_does_not_hide_a_failure_from_apply(ann, board):
+    board.on_change(lambda change: swap_model(change) if change.new.model == "base" else 1 / change.new.beam)
+    ann.type("push", "stt", "beam=0", exit_code=1)
+    hold("base")
+    with timeout_after_the_acknowledgement():
+        ann.type("push", "stt@board", "model=base")
+    Path("fleet.yaml").write_text("stt: {beam: 0}")
+    assert "raised ZeroDivisionError" in flat(ann.type("apply", "fleet.yaml", exit_code=1))
 
 
 def test_a_running_callback_does_not_hide_the_failure_of_one_with_a_longer_name(ann, board):

@@ -66,23 +66,19 @@ def _sort(calls: Iterable[WorkerKey]) -> tuple[WorkerKey, ...]:
 
 
 def update_calls(result: PushResult, latest: PushResult) -> PushResult:
-    """Return an acknowledged *result* with what the *latest* one says about its callbacks.
+    """Return an acknowledged *result* with what the *latest* one says about callbacks and crashes.
 
     Nothing else is updated. Otherwise the longer wait would fail a good push whenever a worker that has finished loses
     its link, or another operator pushes.
     """
-    # A worker that crashes after it has finished does not fail the push. Any other failure does, even that of a call
-    # that began and raised between two results, and so was never seen running.
-    left_while_idle = set(latest.left) - {call.worker for call in result.running}
-    failed = tuple(failure for failure in latest.failed if failure.worker not in left_while_idle)
-    failed_names = {failure.worker for failure in failed}
+    failed_names = {failure.worker for failure in latest.failed}
     # If a worker is offline or has not responded, the outcome of its callback is unknown. Keep the callback in
     # `running`, or it would look as if it had succeeded.
     unheard = {*latest.waiting, *latest.offline} - {call.worker for call in latest._interrupted} - failed_names
     return replace(
         result,
         applied=tuple(name for name in result.applied if name not in failed_names),
-        failed=failed,
+        failed=latest.failed,
         running=_sort([*latest.running, *(call for call in result.running if call.worker in unheard)]),
         _interrupted=latest._interrupted,
     )
