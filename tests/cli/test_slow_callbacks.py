@@ -223,6 +223,7 @@ def test_the_json_of_a_repeated_apply_lists_the_load_until_it_ends(ann, board):
         ann.type("apply", "fleet.yaml")
     running = [{"worker": "stt@board", "key": "", "message": "callback swap_model"}]
     assert ann.read("apply", "fleet.yaml") == {"refused": [], "running": running}
+    assert flat(ann.type("apply", "fleet.yaml")).count("is still running") == 1
     release("base")
     wait_until(lambda: ann.read("apply", "fleet.yaml") == {"refused": []})
 
