@@ -9,9 +9,11 @@ from tests.support.waiting import wait_until
 
 
 @pytest.fixture
-def app(fleet, operator, set_runtime, slow_loads):
+def app(fleet, operator, set_runtime, slow_loads, monkeypatch):
     """A server on a new host, which has read the default model, and is now loading the pushed one."""
     set_runtime(fleet.broker.url, callback_wait_s=0.01)
+    monkeypatch.setattr("tars_settings.live.live.MAX_STARTUP_WAIT_S", 60)
+    monkeypatch.setattr("tars_settings.live.live.CACHED_WAIT_S", 60)
     operator.push("stt", {"model": "base"}, force=True)
     hold("base")
     assert Stt().model == "tiny"

@@ -5,7 +5,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -23,6 +23,12 @@ from tars_settings.integrations.wsgi import SettingsMiddleware
 
 app = SettingsMiddleware(lambda environ, start_response: [], live)
 live.on_change(callback, "model", immediate=True)
+"""
+EARLY_WSGI = """
+from tars_settings.integrations.wsgi import SettingsMiddleware
+
+live.on_change(callback, "model")
+app = SettingsMiddleware(lambda environ, start_response: [], live)
 """
 CELERY = """
 from celery import Celery
@@ -65,25 +71,45 @@ def online_count(operator):
     return sum(worker.is_online for worker in operator.workers("stt"))
 
 
-@pytest.fixture(params=["gunicorn", "celery"])
-def server(request, operator, tmp_path):
-    """A main process with a pool of one."""
+@contextmanager
+def run_server(name, program, operator):
+    """Run a main process with a pool of one."""
+    Path("app.py").write_text(program)
     shutil.copy(slow_loads.__file__, ".")
     Path("queue").mkdir()
     Path("gunicorn.conf.py").write_text("from tars_settings.integrations.gunicorn import worker_abort, worker_exit")
-    if request.param == "gunicorn":
-        Path("app.py").write_text(HEAD + WSGI)
+    if name == "gunicorn":
         arguments = f"app:app --preload --bind 127.0.0.1:{free_port()}"
     else:
-        Path("app.py").write_text(HEAD + CELERY)
         arguments = "-A app worker --concurrency 1"
-    command = [sys.executable, "-m", request.param, *arguments.split()]
-    variables = os.environ | {"XDG_RUNTIME_DIR": str(tmp_path)}  # for gunicorn's control socket
+    command = [sys.executable, "-m", name, *arguments.split()]
+    variables = os.environ | {"XDG_RUNTIME_DIR": os.getcwd()}  # for gunicorn's control socket
     with ExitStack() as stack:
         process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, start_new_session=True)
         stack.callback(kill_group, process)
         wait_until(lambda: online_count(operator) == 2, TIMEOUT_S)
         yield process
+
+
+@pytest.fixture(params=["gunicorn", "celery"])
+def server(request, operator):
+    program = HEAD + (WSGI if request.param == "gunicorn" else CELERY)
+    with run_server(request.param, program, operator) as process:
+        yield process
+
+
+@pytest.mark.parametrize(
+    ("name", "integration"), [("gunicorn", EARLY_WSGI), ("celery", CELERY)], ids=["wsgi", "celery"]
+)
+def test_an_idle_pool_process_that_is_forked_during_the_call_at_startup_loads_the_model(operator, name, integration):
+    push = operator.push("stt", {"model": "base"}, force=True)
+    hold("base")
+    with run_server(name, HEAD + "model = Stt().model\n" + integration, operator):
+        (pool_process,) = children()
+        wait_until(lambda: len(operator.follow_push("stt", push.epoch).running) == 2, TIMEOUT_S)
+        release("base")
+        wait_until(lambda: not operator.follow_push("stt", push.epoch).running, TIMEOUT_S)
+        assert loaded(pool_process) == ["base"]
 
 
 def test_a_pool_process_that_is_forked_during_a_load_loads_the_new_model(operator, server):

@@ -45,7 +45,7 @@ class _Host:
     """What the processes of a host have done since the host last had no process online."""
 
     ended: set[str] = field(default_factory=set)
-    """The callbacks that have ended. One that has failed aborts the rollout anyway."""
+    """The callbacks that have ended. A reported failure aborts the rollout anyway."""
     has_new_process: bool = False
     settles_at_s: float = -math.inf
     """On the monotonic clock."""
