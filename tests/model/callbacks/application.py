@@ -107,7 +107,7 @@ class Loader:
 def _awaits_change(thread):
     """Return whether a callback's thread is between calls. The worker's status must not be the test's evidence."""
     frames = traceback.walk_stack(sys._current_frames()[thread.ident])
-    return any(frame.f_code is Watch.__next__.__code__ for frame, _ in frames)
+    return any(frame.f_code is Watch._wait_for_next.__code__ for frame, _ in frames)
 
 
 @dataclass
