@@ -20,10 +20,6 @@ class Swap:
         self.host, self.scope, self.writer_id, self.delta = host, scope, writer_id, delta
         self.topic = TOPICS.journal(scope, writer_id)
         self.known = host.peer.store.assignments([scope])
-        self.reuses_epoch = delta.epoch > FREE_EPOCHS + MAX_EPOCH_GAP and any(
-            (assignment.writer_id, assignment.epoch) == (writer_id, delta.epoch) for assignment in self.known
-        )
-        """Whether the push reuses an epoch of its writer that is too high to count (W1, step 4)."""
         self.start_s = self.end_s = host.world.now_s
         self.rivals = Rivals((), (), ())
         self.is_reliable = not host.world.is_stormy
@@ -52,10 +48,19 @@ class Swap:
         return any(assignment.by == other.delta.by for assignment in self.known)
 
 
+def reuses_ignored_epoch(swap: Swap) -> bool:
+    """Return whether a push reuses an epoch of its writer that is too high to count (W1, step 4).
+
+    This is not a method, because an earlier release in a mixed fleet brings its own `Swap` class.
+    """
+    own_epochs = {assignment.epoch for assignment in swap.known if assignment.writer_id == swap.writer_id}
+    return swap.delta.epoch > FREE_EPOCHS + MAX_EPOCH_GAP and swap.delta.epoch in own_epochs
+
+
 def find_lost_update(swaps: Sequence[Swap]) -> str:
     """Describe two concurrent pushes to one broker that both succeeded for a key, or return an empty string."""
     for a, b in combinations((swap for swap in swaps if swap.is_ok and swap.is_reliable), 2):
-        if a.writer_id == b.writer_id and a.reuses_epoch and b.reuses_epoch:
+        if a.writer_id == b.writer_id and reuses_ignored_epoch(a) and reuses_ignored_epoch(b):
             continue  # W6 states this limit.
         is_concurrent = a.start_s <= b.end_s and b.start_s <= a.end_s and not (a.knew(b) or b.knew(a))
         # Two pushes that unset a key agree about it.
