@@ -98,6 +98,7 @@ def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[
         (ROLLOUT_FOLDERS[10], "59f3677f", (17279411, 17279413)),
         (ROLLOUT_FOLDERS[11], "b6cc0273", (17279455, 17279457)),
         (ROLLOUT_FOLDERS[12], "092b22b6", (17279419, 17279421)),
+        (ROLLOUT_FOLDERS[13], "e84fef9f", (17279410, 17279413)),
     ],
     indirect=["fleet"],
     ids=releases_since("0.5.0"),

@@ -22,6 +22,7 @@ COMMITS = {
     "0.15.0": "0b58413",
     "0.16.0": "4ac4386",
     "0.17.0": "ea1ae04",
+    "0.18.0": "6b28681",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
