@@ -34,6 +34,8 @@ Otherwise a stage would judge a host at the very moment at which it only looks i
 class _Process:
     is_new: bool
     """Whether it came online after its stage began."""
+    arrived_s: float = -math.inf
+    """When a new process was first seen, on the monotonic clock."""
     running: list[str] = field(default_factory=list)
     """The callbacks that it was running for the rollout in its latest status."""
     has_run_callback: bool = False
@@ -102,6 +104,10 @@ class Loads:
                     awaited.append(WorkerKey(worker.name, "", callback))
         return tuple(awaited)
 
+    def has_arrived_since(self, name: str, time_s: float) -> bool:
+        """Return whether a worker's process came online after a time on the monotonic clock."""
+        return any(process.arrived_s > time_s for (other, _), process in self._processes.items() if other == name)
+
     @property
     def awaits_successor(self) -> bool:
         """Whether any host has yet to start a process that takes over the callback of one that has left."""
@@ -131,7 +137,7 @@ class Loads:
     def _record_status(self, worker: Worker, running: list[str], now_s: float) -> None:
         host = self._hosts[worker.instance]
         if identify(worker) not in self._processes:
-            self._processes[identify(worker)] = _Process(is_new=True)
+            self._processes[identify(worker)] = _Process(is_new=True, arrived_s=now_s)
             host.record_arrival(now_s)
         process = self._processes[identify(worker)]
         # Ignore a status that was read before the exit of its process was recorded: it is out of date.

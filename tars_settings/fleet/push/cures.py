@@ -1,0 +1,65 @@
+"""What a command advises when workers object to its push.
+
+If an objecting worker was healthy before the push, undoing the push restores values that work. That holds even if the
+push is a rollback. For any other worker, an earlier push can be the cause, so `snapshot.suspects` decides.
+"""
+
+from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.suspects import (
+    Cure,
+    Suspect,
+    find_cure,
+    find_cure_for_callback,
+    find_cure_for_crash,
+)
+
+UNEXPLAINED = Cure("Earlier values can be the cause too, so this host cannot tell which rollback would help")
+
+
+def find_healthy(result: PushResult, before: FleetSnapshot, after: FleetSnapshot) -> set[str]:
+    """Return the workers that are known to have accepted and loaded all their values before a push."""
+    healthy = set()
+    for worker in before.workers(result.scope):
+        status = worker.status
+        if worker.is_online and not (status.refused or status.failed or status.running):
+            healthy.add(worker.name)
+    # A worker that has only just started does not list its first load yet, so it looks healthy. It was not, if it names
+    # another push by now.
+    for worker in after.workers(result.scope):
+        calls = (*worker.status.failed, *worker.status.failed_at_crash)
+        if any((call.scope, call.epoch) != (result.scope, result.epoch) for call in calls):
+            healthy.discard(worker.name)
+    return healthy
+
+
+def find_cure_for_push(result: PushResult, before: FleetSnapshot, after: FleetSnapshot) -> Cure | None:
+    """Return what to do about the workers that reject a push or fail on it. Return None if there is nothing to undo.
+
+    A worker that has not responded is no reason for a rollback: its link may only be down.
+    """
+    objecting = {objection.worker for objection in (*result.refused, *result.failed)}
+    if not objecting or result.replaced or result.overwritten or result.is_final:
+        return None
+    own = Suspect(result.scope, result.epoch)
+    if objecting & find_healthy(result, before, after):
+        return Cure("", own)
+    cures = _find_cures_for_calls(result, after)
+    if result.refused:
+        cures.append(find_cure(after, [it for it in after.assignments(result.scope) if it.epoch == result.epoch]))
+    # Workers can fail on different pushes. Prefer the rollback of this push, and then any other rollback.
+    return max(cures, key=lambda cure: (cure.suspect == own, cure.suspect is not None), default=UNEXPLAINED)
+
+
+def _find_cures_for_calls(result: PushResult, snapshot: FleetSnapshot) -> list[Cure]:
+    """Return a cure for each callback that has failed on a push, and for each crash that has followed a failed call."""
+    names = {failure.worker for failure in result.failed}
+    workers = [worker for worker in snapshot.workers(result.scope) if worker.name in names]
+    cures = []
+    for view in snapshot.worker_views.group(workers):
+        if view.failed_at_crash:
+            cures.append(find_cure_for_crash(snapshot, view))
+        for call in view.failed_calls:
+            if (call.scope, call.epoch) == (result.scope, result.epoch):
+                cures.append(find_cure_for_callback(snapshot, view, call.key))
+    return cures
