@@ -8,6 +8,7 @@ import shlex
 import subprocess
 import sys
 import termios
+import textwrap
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,6 +30,9 @@ SUCCESS, FAILURE = (
 )
 """Each is a command, followed by its output."""
 WAITING = SUCCESS[1]
+PROGRAM = read_file("library/settings.rst", "with_model.py")
+*_, FALLBACK = read_blocks(DOCS / "library/settings.rst", "Swap a model")
+WITH_FALLBACK = PROGRAM.partition("def load_model")[0] + FALLBACK.text
 
 
 class Application:
@@ -46,9 +50,9 @@ class Application:
         """The name of the model that the program would use for the next utterance."""
         return str(self._variables["model"])
 
-    def run(self) -> None:
-        """Run the program until `may_stop` is set."""
-        exec(compile(read_file("library/settings.rst", "with_model.py"), "with_model.py", "exec"), self._variables)
+    def run(self, program: str) -> None:
+        """Run a program until `may_stop` is set."""
+        exec(compile(program, "with_model.py", "exec"), self._variables)
 
     def load(self, name: str) -> str:
         """Stand in for `WhisperModel`. The default model loads at once."""
@@ -71,23 +75,36 @@ def ann(broker: Mosquitto, tmp_path: Path) -> Person:
 
 
 @pytest.fixture
-def application(
-    ann: Person, broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Application]:
+def stopped(monkeypatch: pytest.MonkeyPatch) -> Application:
     application = Application()
     monkeypatch.setitem(sys.modules, "faster_whisper", SimpleNamespace(WhisperModel=application.load))
-    workers = Workers(ann.fleet, broker, tmp_path)
-    thread = threading.Thread(target=application.run)
+    return application
+
+
+@pytest.fixture
+def workers(ann: Person, broker: Mosquitto, tmp_path: Path) -> Workers:
+    return Workers(ann.fleet, broker, tmp_path)
+
+
+@contextlib.contextmanager
+def running(application: Application, program: str, workers: Workers) -> Iterator[None]:
+    thread = threading.Thread(target=application.run, args=[program])
     try:
         with patch.dict(os.environ, workers.environment("kitchen")):
             thread.start()
             wait_until(application.is_serving.is_set)
         workers.wait_for("kitchen", "stt")
-        yield application
+        yield
     finally:
         application.may_load.set()
         application.may_stop.set()
         thread.join()
+
+
+@pytest.fixture
+def application(stopped: Application, workers: Workers) -> Iterator[Application]:
+    with running(stopped, PROGRAM, workers):
+        yield stopped
 
 
 def push_during_a_load(ann: Person, application: Application, command: str) -> tuple[int, str]:
@@ -152,3 +169,43 @@ def test_a_script_fails_if_the_worker_exits_during_the_load(
         application.may_stop.set()
         _, errors = script.communicate()
     assert (script.returncode, errors, application.model) == (1, "", "tiny")
+
+
+def test_the_fallback_answers_after_a_restart_on_a_bad_model_and_reports_it(
+    ann: Person, stopped: Application, workers: Workers
+) -> None:
+    ann.type("push", "stt", "model=base", "--force")
+    ann.type("push", "stt", "model=/models/truncated", "--force")
+    stopped.may_load.set()
+    with running(stopped, WITH_FALLBACK, workers):
+        assert stopped.model == "tiny"
+        wait_until(lambda: "tars-settings rollback stt 2" in " ".join(ann.run("status").output.split()))
+        ann.type("rollback", "stt", "2")
+        assert stopped.model == "base"
+        ann.type("push", "stt", "model=/models/truncated", exit_code=1)
+        assert stopped.model == "base"
+
+
+def test_the_fallback_does_not_hide_a_misspelt_key(stopped: Application, workers: Workers) -> None:
+    with patch.dict(os.environ, workers.environment("kitchen")), pytest.raises(KeyError, match="modle"):
+        stopped.run(WITH_FALLBACK.replace('"model", immediate', '"modle", immediate'))
+
+
+def test_under_asyncio_a_plain_callback_ends_on_a_model_that_is_pushed_during_the_first_load(
+    ann: Person, broker: Mosquitto, stopped: Application, workers: Workers
+) -> None:
+    head, block = PROGRAM.split("with join")
+    block = f"with join{block}".replace("run()", "await asyncio.to_thread(run)")
+    program = f"import asyncio\n{head}async def main():\n{textwrap.indent(block, '    ')}\nasyncio.run(main())"
+    ann.type("push", "stt", "model=base", "--force")
+
+    def push_during_the_first_load() -> None:
+        wait_until(lambda: "is still running" in ann.run("status").output)
+        ann.run("push", "stt", "model=small", "--timeout", "2s")
+        stopped.may_load.set()
+
+    operator = threading.Thread(target=push_during_the_first_load)
+    operator.start()
+    with running(stopped, program, workers):
+        operator.join()
+        wait_until(lambda: stopped.model == "small")

@@ -14,7 +14,7 @@ from tars_settings.fleet.snapshot.suspects import (
     find_cure_for_crash,
 )
 
-UNEXPLAINED = Cure("Earlier values can be the cause too, so this host cannot tell which rollback would help")
+UNEXPLAINED = Cure("Earlier values can be the cause too, so it is not known which rollback would help")
 
 
 def find_healthy(result: PushResult, before: FleetSnapshot, after: FleetSnapshot) -> set[str]:
@@ -24,11 +24,11 @@ def find_healthy(result: PushResult, before: FleetSnapshot, after: FleetSnapshot
         status = worker.status
         if worker.is_online and not (status.refused or status.failed or status.running):
             healthy.add(worker.name)
-    # A worker that has only just started does not list its first load yet, so it looks healthy. It was not, if it names
-    # another push by now.
+    # A worker that has only just started does not list its first load yet, so it looks healthy. It was not, if it has
+    # since failed on other pushes only. A healthy one can fail on those too, if this push has unset their override.
     for worker in after.workers(result.scope):
-        calls = (*worker.status.failed, *worker.status.failed_at_crash)
-        if any((call.scope, call.epoch) != (result.scope, result.epoch) for call in calls):
+        failed = {(call.scope, call.epoch) for call in (*worker.status.failed, *worker.status.failed_at_crash)}
+        if failed and (result.scope, result.epoch) not in failed:
             healthy.discard(worker.name)
     return healthy
 
