@@ -84,7 +84,7 @@ class Loader:
         if call.thread is self._first_thread:
             call.thread.join()
         else:
-            wait_until(lambda: self.calls[-1] is not call or _awaits_change(call.thread))
+            wait_until(lambda: self.calls[-1] is not call or awaits_change(call.thread))
 
     def wait_for_due_call(self):
         """Block until a call is running, unless the last one was given the current values."""
@@ -104,7 +104,7 @@ class Loader:
         return {key: getattr(settings, key) for key in self.keys}
 
 
-def _awaits_change(thread):
+def awaits_change(thread):
     """Return whether a callback's thread is between calls. The worker's status must not be the test's evidence."""
     frames = traceback.walk_stack(sys._current_frames()[thread.ident])
     return any(frame.f_code is Watch._wait_for_next.__code__ for frame, _ in frames)
