@@ -4,7 +4,10 @@ If an objecting worker was healthy before the push, undoing the push restores va
 push is a rollback. For any other worker, an earlier push can be the cause, so `snapshot.suspects` decides.
 """
 
+from collections.abc import Iterator
+
 from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.suspects import (
     Cure,
@@ -44,22 +47,20 @@ def find_cure_for_push(result: PushResult, before: FleetSnapshot, after: FleetSn
     own = Suspect(result.scope, result.epoch)
     if objecting & find_healthy(result, before, after):
         return Cure("", own)
-    cures = _find_cures_for_calls(result, after)
-    if result.refused:
-        cures.append(find_cure(after, [it for it in after.assignments(result.scope) if it.epoch == result.epoch]))
+    workers = [worker for worker in after.workers(result.scope) if worker.name in objecting]
+    cures = []
+    for view in after.worker_views.group(workers):
+        cures += _list_cures(after, view, own)
     # Workers can fail on different pushes. Prefer the rollback of this push, and then any other rollback.
     return max(cures, key=lambda cure: (cure.suspect == own, cure.suspect is not None), default=UNEXPLAINED)
 
 
-def _find_cures_for_calls(result: PushResult, snapshot: FleetSnapshot) -> list[Cure]:
-    """Return a cure for each callback that has failed on a push, and for each crash that has followed a failed call."""
-    names = {failure.worker for failure in result.failed}
-    workers = [worker for worker in snapshot.workers(result.scope) if worker.name in names]
-    cures = []
-    for view in snapshot.worker_views.group(workers):
-        if view.failed_at_crash:
-            cures.append(find_cure_for_crash(snapshot, view))
-        for call in view.failed_calls:
-            if (call.scope, call.epoch) == (result.scope, result.epoch):
-                cures.append(find_cure_for_callback(snapshot, view, call.key))
-    return cures
+def _list_cures(snapshot: FleetSnapshot, view: WorkerView, push: Suspect) -> Iterator[Cure]:
+    """Yield a cure for a worker's crash, for each callback that has failed on a push, and for each rejection."""
+    if view.failed_at_crash:
+        yield find_cure_for_crash(snapshot, view)
+    for call in view.failed_calls:
+        if (call.scope, call.epoch) == push:
+            yield find_cure_for_callback(snapshot, view, call.key)
+    for change in filter(view.find_refusal, view.find_changes_in_effect()):
+        yield find_cure(snapshot, [change])

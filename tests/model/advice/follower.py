@@ -73,6 +73,9 @@ def _take_step(incident, advice, number):
         incident.offer = ""
         for name in advice.workers:
             incident.restart(name)
+            # The worker has crashed on the same model again, because it rejects the one that should replace it.
+            if advice.warns_of_rejection and is_invalid(incident.values[name]["model"]):
+                _correct(incident, name, f"corrected{number}")
     for worker in answering:
         assert worker.model, f"the advice has stopped a worker that answered: {worker.name}"
 

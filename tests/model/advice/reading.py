@@ -10,7 +10,8 @@ VAGUE_ROLLBACK = re.compile(r"roll (that|the push) back")
 VALID_VALUE = re.compile(r"push a valid value to ([\w@]+)")
 RESTART = re.compile(r"([^.:]*)\brestart (?:the worker|it)\b")
 PRECONDITION = re.compile(r"\b(if|once|only then)\b", re.IGNORECASE)
-NAMED_KEYS = re.compile(r"[Cc]heck ([\w, ]+?)(?::|, and push)")
+NAMED_KEYS = re.compile(r"push one that works for ([\w, ]+)")
+START = re.compile(r"(Then|so) start it")
 OBJECTION = re.compile(r"failed during the push|rejects? model")
 WORKER = re.compile(r"stt@(?:attic|hall)")
 
@@ -34,6 +35,10 @@ class Advice:
         return not self.cannot_tell and bool(self.rollback or self.scope_to_correct or self.says_start)
 
     @property
+    def warns_of_rejection(self):
+        return "If that changes nothing, it rejects the new ones" in self.text
+
+    @property
     def named_keys(self):
         return re.findall(r"\w+", " ".join(NAMED_KEYS.findall(self.text)))
 
@@ -41,8 +46,8 @@ class Advice:
 def read_text(text, workers):
     text = " ".join(text.split())
     has_restart = any(not PRECONDITION.search(before) for before in RESTART.findall(text))
-    says_start = has_restart or "Then start it" in text
-    advice = Advice(text, tuple(workers), says_start=says_start, cannot_tell="cannot tell" in text)
+    says_start = has_restart or bool(START.search(text))
+    advice = Advice(text, tuple(workers), says_start=says_start, cannot_tell="not known which rollback" in text)
     if match := EXACT_ROLLBACK.search(text):
         return replace(advice, rollback=(match[1], int(match[2])))
     if VAGUE_ROLLBACK.search(text):

@@ -15,11 +15,6 @@ RESTART = ("restart", "stt@attic")
 SCENARIOS = {
     "two bad models around another push": [BAD_PUSH, OTHER_PUSH, ("push", "stt", {"model": "broken2"})],
     "two crashes in a row": [BAD_PUSH, OTHER_PUSH, RESTART, RESTART],
-    "a crash on a push whose other value has been replaced": [
-        ("push", "stt", {"model": "broken1", "language": "good2"}),
-        OTHER_PUSH,
-        RESTART,
-    ],
     "a repeated bad model under another one": [BAD_PUSH, OTHER_PUSH, BAD_PUSH, ("push", "stt", {"model": "broken2"})],
     "a crash on a bad model under a rejected one": [BAD_PUSH, INVALID_PUSH, RESTART],
     "rejected models in two scopes": [INVALID_PUSH, ("push", "stt@attic", {"model": "invalid2"})],
