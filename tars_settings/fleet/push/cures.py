@@ -48,7 +48,7 @@ def find_cure_for_push(result: PushResult, before: FleetSnapshot, after: FleetSn
     if objecting & find_healthy(result, before, after):
         return Cure("", own)
     workers = [worker for worker in after.workers(result.scope) if worker.name in objecting]
-    cures = []
+    cures: list[Cure] = []
     for view in after.worker_views.group(workers):
         cures += _list_cures(after, view, own)
     # Workers can fail on different pushes. Prefer the rollback of this push, and then any other rollback.
