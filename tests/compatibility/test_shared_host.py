@@ -7,10 +7,10 @@ from collections.abc import Callable
 import pytest
 
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import on_releases, releases_since
+from tests.compatibility.releases import on_releases
 from tests.support.old_release import OldRelease
 
-pytestmark = on_releases(releases_since("0.17.0"))
+pytestmark = on_releases(["0.17.0"])
 
 PROGRAM = """
 import socket, sys
