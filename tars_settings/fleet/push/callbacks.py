@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from tars_settings.fleet.observer.observer import Departure
 from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.calls import Call, Revision, failed_calls, running_calls, select_calls
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.status import Refusal
 
 
 class Calls(NamedTuple):
@@ -27,10 +27,8 @@ class Calls(NamedTuple):
 def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: Iterable[Departure]) -> Calls:
     """Return what the processes of a scope have last reported about a push, including those that have left since."""
 
-    def select(worker: Worker, calls: Iterable[Refusal]) -> list[WorkerKey]:
-        return [
-            WorkerKey(worker.name, "", call.message) for call in calls if (call.scope, call.epoch) == (scope, epoch)
-        ]
+    def select(worker: Worker, calls: Iterable[Call]) -> list[WorkerKey]:
+        return [WorkerKey(worker.name, "", call.message) for call in select_calls(calls, Revision(scope, epoch))]
 
     failed: list[WorkerKey] = []
     running: list[WorkerKey] = []
@@ -43,8 +41,8 @@ def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: It
             # This process may have lost its connection and reconnected. Forget that departure, or its callbacks would
             # be listed as interrupted.
             gone.pop((worker.name, worker.status.run), None)
-            failed += select(worker, worker.status.failed)
-            running += select(worker, worker.status.running)
+            failed += select(worker, failed_calls(worker.status))
+            running += select(worker, running_calls(worker.status))
     for departure in gone.values():
         if departure.crash:
             # `add_acknowledgements` already lists the crash as a failure, so skip the calls of this process.
@@ -53,11 +51,11 @@ def find_calls(scope: str, epoch: int, workers: Iterable[Worker], departures: It
         # list the stopped process's callback as interrupted: the others run the same callback, and report on it.
         is_recycled = departure.is_clean and departure.is_host_online
         if not is_recycled:
-            interrupted += select(departure.worker, departure.worker.status.running)
+            interrupted += select(departure.worker, running_calls(departure.worker.status))
         # List the failed callbacks of a departed process only if no new process has taken over its worker name. A
         # restart may have fixed the failure.
         if departure.worker.name not in online_names:
-            failed += select(departure.worker, departure.worker.status.failed)
+            failed += select(departure.worker, failed_calls(departure.worker.status))
     return Calls(_sort(failed), _sort(running), _sort(interrupted))
 
 

@@ -7,11 +7,17 @@ push is a rollback. For any other worker, an earlier push can be the cause, so `
 from collections.abc import Iterator
 
 from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.snapshot.calls import (
+    Revision,
+    calls_failed_at_crash,
+    failed_calls,
+    running_calls,
+    select_calls,
+)
 from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.suspects import (
     Cure,
-    Suspect,
     find_cure,
     find_cure_for_callback,
     find_cure_for_crash,
@@ -25,13 +31,13 @@ def find_healthy(result: PushResult, before: FleetSnapshot, after: FleetSnapshot
     healthy = set()
     for worker in before.workers(result.scope):
         status = worker.status
-        if worker.is_online and not (status.refused or status.failed or status.running):
+        if worker.is_online and not (status.refused or failed_calls(status) or running_calls(status)):
             healthy.add(worker.name)
     # A worker that has only just started does not list its first load yet, so it looks healthy. It was not, if it has
     # since failed on other pushes only. A healthy one can fail on those too, if this push has unset their override.
     for worker in after.workers(result.scope):
-        failed = {(call.scope, call.epoch) for call in (*worker.status.failed, *worker.status.failed_at_crash)}
-        if failed and (result.scope, result.epoch) not in failed:
+        failed = failed_calls(worker.status) + calls_failed_at_crash(worker.status)
+        if failed and not select_calls(failed, Revision(result.scope, result.epoch)):
             healthy.discard(worker.name)
     return healthy
 
@@ -44,7 +50,7 @@ def find_cure_for_push(result: PushResult, before: FleetSnapshot, after: FleetSn
     objecting = {objection.worker for objection in (*result.refused, *result.failed)}
     if not objecting or result.replaced or result.overwritten or result.is_final:
         return None
-    own = Suspect(result.scope, result.epoch)
+    own = Revision(result.scope, result.epoch)
     if objecting & find_healthy(result, before, after):
         return Cure("", own)
     workers = [worker for worker in after.workers(result.scope) if worker.name in objecting]
@@ -55,12 +61,11 @@ def find_cure_for_push(result: PushResult, before: FleetSnapshot, after: FleetSn
     return max(cures, key=lambda cure: (cure.suspect == own, cure.suspect is not None), default=UNEXPLAINED)
 
 
-def _list_cures(snapshot: FleetSnapshot, view: WorkerView, push: Suspect) -> Iterator[Cure]:
+def _list_cures(snapshot: FleetSnapshot, view: WorkerView, push: Revision) -> Iterator[Cure]:
     """Yield a cure for a worker's crash, for each callback that has failed on a push, and for each rejection."""
     if view.failed_at_crash:
         yield find_cure_for_crash(snapshot, view)
-    for call in view.failed_calls:
-        if (call.scope, call.epoch) == push:
-            yield find_cure_for_callback(snapshot, view, call.key)
+    for call in select_calls(view.failed_calls, push):
+        yield find_cure_for_callback(snapshot, view, call.callback)
     for change in filter(view.find_refusal, view.find_changes_in_effect()):
         yield find_cure(snapshot, [change])

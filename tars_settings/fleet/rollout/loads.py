@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 from tars_settings.fleet.observer.observer import Departure
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.rollout.monitor import identify
+from tars_settings.fleet.snapshot.calls import Call, failed_calls, running_calls
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.workers import Worker, is_pod
-from tars_settings.protocol.status import Refusal
 
 SETTLE_S = 3.0
 """How long a new process gets to report its first load, and a process whose callback has ended to restart.
@@ -92,7 +92,7 @@ class Loads:
             if departure.is_clean:
                 self._record_exit(departure)
         for worker in workers:
-            self._record_status(worker, _name_callbacks(worker.status.running, stages), now_s)
+            self._record_status(worker, _name_callbacks(running_calls(worker.status), stages), now_s)
 
     def find_awaited(self, workers: Iterable[Worker]) -> tuple[WorkerKey, ...]:
         """Return the callbacks that keep a stage from passing. *workers* must have been recorded."""
@@ -156,12 +156,12 @@ def find_failed_callbacks(workers: Iterable[Worker], stages: Mapping[str, int]) 
     """Return a note for each callback of the online *workers* that has failed on the values of a stage."""
     notes = []
     for worker in workers:
-        for message in _name_callbacks(worker.status.failed, stages):
+        for message in _name_callbacks(failed_calls(worker.status), stages):
             notes.append(Note(worker.name, "failed", message=message))
     return notes
 
 
-def _name_callbacks(calls: Sequence[Refusal], stages: Mapping[str, int]) -> list[str]:
+def _name_callbacks(calls: Sequence[Call], stages: Mapping[str, int]) -> list[str]:
     """Return the distinct messages of the calls that belong to a stage."""
-    messages = [call.message for call in calls if stages.get(call.scope) == call.epoch]
+    messages = [call.message for call in calls if stages.get(call.push.scope) == call.push.epoch]
     return list(dict.fromkeys(messages))

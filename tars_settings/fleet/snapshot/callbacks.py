@@ -11,13 +11,13 @@ from typing import Literal, NamedTuple
 
 from msgspec.structs import replace
 
+from tars_settings.fleet.snapshot.calls import Call
 from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, sets_value_at
 from tars_settings.protocol.names import KeySet, keys_above
-from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
@@ -48,18 +48,18 @@ def _list_reports(view: WorkerView) -> set[CallbackReport]:
     reports = set()
     for call in view.running_calls:
         for key, _ in _find_changes(view, call):
-            reports.add(CallbackReport("running", key, call.message))
+            reports.add(CallbackReport("running", key, call.callback))
     for failure in view.failed_calls:
         for key, change in _find_changes(view, failure):
-            is_retried = CallbackReport("running", key, message=failure.key) in reports
+            is_retried = CallbackReport("running", key, failure.callback) in reports
             if not is_retried and _is_in_effect(view, key, change):
                 reports.add(CallbackReport("failed", key, failure.message))
     return reports
 
 
-def _find_changes(view: WorkerView, call: Refusal) -> Iterator[tuple[str, Assignment]]:
+def _find_changes(view: WorkerView, call: Call) -> Iterator[tuple[str, Assignment]]:
     """Yield each setting or dict entry that the push of a call has changed, with the assignment that has changed it."""
-    for change in view.accepted_from(call.scope, call.epoch):
+    for change in view.accepted_from(*call.push):
         for key in view.application.find_class_keys(change.key):
             settings = view.application.find_settings(key)
             # A class that allows extra fields can use a key that it does not declare, so treat that key as a setting.

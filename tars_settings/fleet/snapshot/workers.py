@@ -5,6 +5,7 @@ from functools import cached_property
 
 from msgspec import Struct
 
+from tars_settings.fleet.snapshot.calls import running_calls
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.names import is_name, scopes_above, service_of
 from tars_settings.protocol.status import Status, is_frozen
@@ -108,7 +109,7 @@ def running_callbacks(worker: Worker) -> list[str]:
     """Return the name of each callback that a worker is still running. Nothing is known of an offline worker's."""
     if not worker.is_online:
         return []
-    return list(dict.fromkeys(call.message for call in worker.status.running))
+    return list(dict.fromkeys(call.callback for call in running_calls(worker.status)))
 
 
 def has_received(worker: Worker, journals: Iterable[Journal]) -> bool:
