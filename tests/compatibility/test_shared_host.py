@@ -7,10 +7,11 @@ from collections.abc import Callable
 import pytest
 
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import on_releases
+from tests.compatibility.releases import on_releases, releases_since
 from tests.support.old_release import OldRelease
 
-pytestmark = on_releases(["0.17.0"])
+each_version = on_releases(releases_since("0.17.0"))
+before_the_fixes = on_releases(["0.17.0"])
 
 PROGRAM = """
 import socket, sys
@@ -46,6 +47,7 @@ def push(fleet: ReleasedFleet, name: str, rate: int) -> None:
     fleet.ann.type("push", f"app@{name}", f"rate={rate}", "--force")
 
 
+@before_the_fixes
 @pytest.mark.parametrize(("writer", "reader", "blue_rate"), [("new", "old", 5), ("old", "new", 1)])
 def test_a_frozen_worker_keeps_its_pinned_values_under_the_other_version(
     fleet: ReleasedFleet, run: Run, writer: str, reader: str, blue_rate: int
@@ -62,6 +64,7 @@ def test_a_frozen_worker_keeps_its_pinned_values_under_the_other_version(
     assert run(reader, FOLLOW="no") == 1
 
 
+@each_version
 def test_the_old_version_adopts_no_name_that_was_chosen_under_the_new_one(fleet: ReleasedFleet, run: Run) -> None:
     push(fleet, "web1-canary", 9)
     assert run("new", INSTANCE="web1-canary") == 9
@@ -69,6 +72,7 @@ def test_the_old_version_adopts_no_name_that_was_chosen_under_the_new_one(fleet:
     assert run("old") == 1
 
 
+@each_version
 @pytest.mark.parametrize(("writer", "reader"), [("new", "old"), ("old", "new")])
 def test_a_worker_keeps_its_name_in_another_domain_under_the_other_version(
     fleet: ReleasedFleet, run: Run, writer: str, reader: str
@@ -77,6 +81,7 @@ def test_a_worker_keeps_its_name_in_another_domain_under_the_other_version(
     assert [run(writer, "web1.lan"), run(reader, "web1.home")] == [9, 9]
 
 
+@before_the_fixes
 @pytest.mark.parametrize("has_record", [True, False])
 def test_an_upgrade_does_not_rename_a_worker_that_has_adopted_a_chosen_name(
     fleet: ReleasedFleet, run: Run, has_record: bool
