@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from pydantic_settings import BaseSettings
 
-from tars_settings.live.watch import last_received
+from tars_settings.live.cursor import last_received
 from tars_settings.settings.validation.snapshot import Snapshot
 
 INSTANT_S = 0.25

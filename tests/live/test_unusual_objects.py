@@ -6,7 +6,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator
 
 from tars_settings import Settings
-from tars_settings.live.watch import values_differ
+from tars_settings.live.change import values_differ
 
 
 class Incomparable:

@@ -6,7 +6,7 @@ import pytest
 from pydantic import BaseModel, RootModel, SecretStr
 
 from tars_settings import Settings
-from tars_settings.live.watch import values_differ
+from tars_settings.live.change import values_differ
 
 
 class Open(BaseModel, extra="allow"):

@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 from pydantic import RootModel
 
-from tars_settings.live.watch import field_values
+from tars_settings.live.change import field_values
 from tars_settings.protocol.names import join_names
 from tars_settings.schema.model import Schema
 from tars_settings.settings.fields import needs_restart

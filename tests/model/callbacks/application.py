@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from tars_settings import Settings
-from tars_settings.live.watch import Watch
+from tars_settings.live.cursor import Cursor
 from tests.support.waiting import wait_until
 
 DEFAULT = "a"
@@ -107,7 +107,7 @@ class Loader:
 def awaits_change(thread):
     """Return whether a callback's thread is between calls. The worker's status must not be the test's evidence."""
     frames = traceback.walk_stack(sys._current_frames()[thread.ident])
-    return any(frame.f_code is Watch._wait_for_next.__code__ for frame, _ in frames)
+    return any(frame.f_code is Cursor.wait_for_next.__code__ for frame, _ in frames)
 
 
 @dataclass
