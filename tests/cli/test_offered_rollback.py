@@ -223,7 +223,7 @@ def test_the_cure_of_a_crash_loop_is_not_offered_a_rollback(
     ann.type("push", "stt", "model=cut")
     began, may_fail, has_loaded = threading.Event(), threading.Event(), threading.Event()
 
-    monkeypatch.setattr(callback, "SHUTDOWN_GRACE_S", 3600)
+    monkeypatch.setattr(callback, "CRASH_GRACE_S", 3600)
 
     def load(change):
         if change.new.model == "cut":

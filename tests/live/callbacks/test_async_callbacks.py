@@ -13,7 +13,7 @@ import pytest
 from pydantic import SecretStr
 
 from tars_settings import Change, Live, Settings, join
-from tars_settings.live.callbacks import callback as callback_module
+from tars_settings.live.callbacks import async_calls
 from tars_settings.testing import InMemoryFleet, override
 from tests.support.processes import run_in_child
 from tests.support.waiting import wait_until
@@ -46,7 +46,7 @@ def callback_threads() -> list[threading.Thread]:
 
 @pytest.fixture
 def live(tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch) -> Iterator[Live[Api]]:
-    monkeypatch.setattr(callback_module, "SHUTDOWN_GRACE_S", 0.01)
+    monkeypatch.setattr(async_calls, "SHUTDOWN_GRACE_S", 0.01)
     earlier = set(callback_threads())
     live = tars_fleet.join(Api)
     yield live
@@ -235,7 +235,7 @@ def test_a_forked_child_reports_that_it_lacks_the_loop(live: Live[Api]) -> None:
 def test_a_shutdown_during_a_call_is_no_problem(
     tars_fleet: InMemoryFleet, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, ending: str
 ) -> None:
-    monkeypatch.setattr(callback_module, "SHUTDOWN_GRACE_S", 3600)
+    monkeypatch.setattr(async_calls, "SHUTDOWN_GRACE_S", 3600)
     earlier, has_begun = set(callback_threads()), asyncio.Event()
 
     async def endless(_: Change[Api]) -> None:
@@ -267,7 +267,7 @@ def test_a_process_that_exits_with_a_queued_call_prints_nothing() -> None:
     program = """
 import asyncio, threading
 from tars_settings import Settings, join
-from tars_settings.live.callbacks import callback
+from tars_settings.live.callbacks import async_calls
 from tars_settings.testing import InMemoryFleet
 
 class Api(Settings, service="api"):
@@ -281,7 +281,7 @@ def call(change):
 async def add():
     live.on_change(call)
 
-callback.SHUTDOWN_GRACE_S = 3600
+async_calls.SHUTDOWN_GRACE_S = 3600
 is_called, loop = threading.Event(), asyncio.new_event_loop()
 with InMemoryFleet() as fleet, join(Api) as live:
     loop.run_until_complete(add())
@@ -296,7 +296,7 @@ def test_a_slow_coroutine_is_not_taken_for_a_stopped_loop(tars_fleet: InMemoryFl
     problems = []
 
     async def reconnect(_: Change[Api]) -> None:
-        await asyncio.sleep(3 * callback_module.POLL_S)
+        await asyncio.sleep(3 * async_calls.POLL_S)
         problems.append(live.status.problems)
 
     async def main() -> None:
