@@ -1,6 +1,7 @@
 """The callbacks of `Live.on_change`.
 
 - `callback`: the thread that calls one, and the problems that it reports.
+- `state`: what it has done in this process, which a fork replaces.
 - `async_calls`: running a coroutine on the application's event loop.
 - `outcomes`: which pushes a callback has yet to finish, and which it has failed on.
 - `triggered_calls`: making an acknowledgement wait for the calls that its push has triggered.

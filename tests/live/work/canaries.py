@@ -76,6 +76,6 @@ class Loader:
         self.last_step()
 
     def finish(self):
-        earlier = self._runner.last_call
+        earlier = self._runner.state.last_call
         self.permits.release()
-        wait_until(lambda: self._runner.last_call is not earlier)
+        wait_until(lambda: self._runner.state.last_call is not earlier)
