@@ -125,8 +125,9 @@ def _is_earlier_better(earlier: Counter[_Passing], later: Counter[_Passing]) -> 
         return True
     if earlier[_Passing.VALUE]:
         return False
-    # Workers may have to hold only one scope's part of a section, such as `tls`, between two pushes. The wider scope's
-    # part works alone, so remove that part last, and add it first.
+    # The rule: the wider scope's part of a section is valid on its own, because workers outside the narrower scope hold
+    # nothing else. Suppose that the service has `tls.cert` and `tls.key`, and a host overrides only `tls.key`. The
+    # host's part alone may be invalid, so remove the service's part last, and add it first.
     if later[_Passing.PART_OF_REMOVED_SECTION]:
         return True
     return earlier[_Passing.PART_OF_ADDED_SECTION] < later[_Passing.PART_OF_ADDED_SECTION]

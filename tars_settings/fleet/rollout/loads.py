@@ -128,9 +128,11 @@ class Loads:
             if not host.ended.issuperset(process.running):
                 host.awaits_successor = True
         else:
-            # A callback may have ended this host's last process to restart it with the new values, so the stage must
-            # wait for the new process. So must a stage that already awaits a successor: one that started early leaves
-            # briefly to take over the old name. A pod is not awaited, because it returns under another name.
+            # The host's last process has left. Wait for a new one in two cases (see `_Host.awaits_successor`):
+            # - The process has run a callback, which may have ended it to restart it with the new values.
+            # - The host already awaits a successor. When `stt@pi` exits, its successor `stt@pi~2` takes over the name
+            #   `stt@pi`, and that looks like one more exit, after which the same process returns.
+            # Never wait for a pod: its replacement has another name, and so counts as another host.
             will_return = (process.has_run_callback or host.awaits_successor) and not is_pod(worker)
             self._hosts[worker.instance] = _Host(awaits_successor=will_return)
 
