@@ -54,8 +54,8 @@ class _Host:
     awaits_successor: bool = False
     """Whether the host must start a new process before the stage can pass.
 
-    That is so if a process has left during a callback, or if the host's last process has exited after running one. A
-    pod is not awaited after its last process exits.
+    That is so if a process has exited during a callback that has not ended on its host yet, or if the host's last
+    process has exited after running one. A pod is not awaited after its last process exits.
     """
 
     def record_arrival(self, now_s: float) -> None:
@@ -129,9 +129,9 @@ class Loads:
                 host.awaits_successor = True
         else:
             # The host's last process has left. Wait for a new one in two cases (see `_Host.awaits_successor`):
-            # - The process has run a callback, which may have ended it to restart it with the new values.
+            # - The process has run a callback, which may have made it exit to restart with the new values.
             # - The host already awaits a successor. When `stt@pi` exits, its successor `stt@pi~2` takes over the name
-            #   `stt@pi`, and that looks like one more exit, after which the same process returns.
+            #   `stt@pi`, and that looks like one more exit, although `stt@pi~2` is about to return under that name.
             # Never wait for a pod: its replacement has another name, and so counts as another host.
             will_return = (process.has_run_callback or host.awaits_successor) and not is_pod(worker)
             self._hosts[worker.instance] = _Host(awaits_successor=will_return)

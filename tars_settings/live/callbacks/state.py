@@ -45,7 +45,7 @@ class CallState(Generic[S]):
         self.parent: CallState[S] | None = None
         """In a forked child, the parent's state at the fork, until the child makes a call or continues from it."""
         self.has_inherited_call = False
-        """Whether the parent was running a call at the fork."""
+        """Whether the parent was running a call for a change at the fork. A first load does not count."""
         self.may_try_first_call = True
         """False in a forked child, until it turns out to be a pool process."""
 
