@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from tars_settings.fleet.history.past_pushes import group_pushes, list_assignments
+from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.writing.scope_revision import MAX_MERGED, current_revision, unseen_epochs
 from tests.simulator.fleet import COLLEAGUE, OPS, Fleet
@@ -52,6 +53,42 @@ def test_two_concurrent_pushes_do_not_both_succeed(second: Signer, clock_error_s
         history = group_pushes(list_assignments(ann.peer.store, SERVICE, ()), {})[:2]
         assert {entry.values["a"]: entry.by.split()[0] for entry in history} == {"ann": ann.name, "ben": ben.name}
         assert history[0].values["a"] == fleet.workers[0].settings["a"]
+
+
+def count_lost_updates(fleet: Fleet, ann: Host, ben: Host) -> int:
+    """Let Ann push while Ben's push is on its way to the broker, and count how often both succeed.
+
+    The race is repeated, because the hashes of the two journals decide which push wins.
+    """
+    ben.latency_s = 1.0
+    count = 0
+    for n in range(16):
+        push(fleet, ben, a=f"ben {n}")
+        while ben.settings["a"] != f"ben {n}":
+            wait(fleet, 0.01)
+        push(fleet, ann, a=f"ann {n}")
+        wait(fleet, 60)
+        first, second = fleet.swaps[-2:]
+        assert not first.knew(second)
+        assert not second.knew(first)
+        if first.is_ok and second.is_ok:
+            count += 1
+    return count
+
+
+def test_a_shared_key_loses_no_update_at_an_ordinary_epoch() -> None:
+    fleet, ann, ben = start(1, OPS)
+    assert count_lost_updates(fleet, ann, ben) == 0
+
+
+def test_a_shared_key_can_lose_an_update_if_both_pushes_reuse_an_ignored_epoch() -> None:
+    """A documented limit (W6), which must not fail a storm."""
+    fleet, ann, ben = start(1, OPS)
+    ann.begin(fleet.push(ann, SERVICE, epoch=MAX_INTEGER, values={"a": "too high"}))
+    wait(fleet, 60)
+    assert count_lost_updates(fleet, ann, ben) > 0
+    assert fleet.swaps[-1].delta.epoch == MAX_INTEGER
+    assert not find_lost_update(fleet.swaps)
 
 
 @pytest.mark.parametrize("second", [OPS, COLLEAGUE], ids=["shared key", "own keys"])
