@@ -30,6 +30,21 @@ from tars_settings.integrations.wsgi import SettingsMiddleware
 live.on_change(callback, "model")
 app = SettingsMiddleware(lambda environ, start_response: [], live)
 """
+FORKING_FIRST_LOAD = """
+from tars_settings.integrations.wsgi import SettingsMiddleware
+
+is_loading = threading.Event()
+
+def load(change):
+    is_loading.set()
+    swap_model(change)
+
+app = SettingsMiddleware(lambda environ, start_response: [], live)
+live.on_change(load, "model")
+Path("subscribed").touch()
+is_loading.wait()
+live.on_change(lambda _: Path("helper").write_text(str(start_helper())), "beam", immediate=True)
+"""
 CELERY = """
 from celery import Celery
 from tars_settings.integrations.celery import connect_signals
@@ -49,7 +64,9 @@ live = join(Stt)
 os.register_at_fork(after_in_child=lambda: Path(f"{os.getpid()}.child").touch())
 
 def start_helper():
-    multiprocessing.get_context("fork").Process(target=threading.Event().wait).start()
+    process = multiprocessing.get_context("fork").Process(target=threading.Event().wait)
+    process.start()
+    return process.pid
 
 def callback(change):
     with open("calls", "a") as file:
@@ -72,7 +89,7 @@ def online_count(operator):
 
 
 @contextmanager
-def run_server(name, program, operator):
+def run_server(name, program, operator, wait_for_pool=True):
     """Run a main process with a pool of one."""
     Path("app.py").write_text(program)
     shutil.copy(slow_loads.__file__, ".")
@@ -87,7 +104,8 @@ def run_server(name, program, operator):
     with ExitStack() as stack:
         process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, start_new_session=True)
         stack.callback(kill_group, process)
-        wait_until(lambda: online_count(operator) == 2, TIMEOUT_S)
+        if wait_for_pool:
+            wait_until(lambda: online_count(operator) == 2, TIMEOUT_S)
         yield process
 
 
@@ -150,7 +168,7 @@ def test_importing_the_hooks_outside_gunicorn_makes_no_pool():
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
 
 
-def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, server):
+def check_that_helpers_do_not_repeat_the_call(operator):
     (pool_process,) = children()
     hold("forks")
     operator.push("stt", {"model": "forks"}, timeout_s=TIMEOUT_S)
@@ -160,3 +178,31 @@ def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, s
     operator.push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
     wait_until(lambda: all(map(loaded, helpers)), TIMEOUT_S)
     assert {tuple(loaded(helper)) for helper in helpers} == {("base",)}
+
+
+def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, server):
+    check_that_helpers_do_not_repeat_the_call(operator)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="threads cannot inherit the context")
+def test_a_process_that_the_callback_starts_does_not_repeat_it_if_threads_inherit_the_context(operator, monkeypatch):
+    # This is the default of free-threaded builds. The callback's thread then looks like gunicorn's own.
+    monkeypatch.setenv("PYTHON_THREAD_INHERIT_CONTEXT", "1")
+    with run_server("gunicorn", HEAD + WSGI, operator):
+        check_that_helpers_do_not_repeat_the_call(operator)
+
+
+def test_a_process_that_a_first_load_starts_does_not_repeat_the_call_of_another_callback(operator):
+    # A first load runs in the thread that also forks gunicorn's pool.
+    hold("base")
+    with run_server("gunicorn", HEAD + FORKING_FIRST_LOAD, operator, wait_for_pool=False):
+        wait_until(Path("subscribed").exists, TIMEOUT_S)
+        operator.push("stt", {"model": "base"}, force=True)
+        wait_until(lambda: online_count(operator) == 1 + len(children()) == 3, TIMEOUT_S)
+        helper = int(Path("helper").read_text())
+        (pool_process,) = children() - {helper}
+        release("base")
+        wait_until(lambda: loaded(pool_process) == ["base"], TIMEOUT_S)
+        operator.push("stt", {"model": "small"}, timeout_s=TIMEOUT_S)
+        wait_until(lambda: "small" in loaded(helper), TIMEOUT_S)
+        assert loaded(helper) == ["small"]
