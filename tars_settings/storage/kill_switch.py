@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from tars_settings.errors import StorageError
 from tars_settings.logs import GuardedLogger
+from tars_settings.storage.private_files import sync_directory
 
 if TYPE_CHECKING:
     from tars_settings.storage.last_known_good import LastKnownGood
@@ -40,6 +41,8 @@ class Pin:
         """Delete the file, if it exists and the disk is writable."""
         with suppress(OSError):
             self._path.unlink()
+            # If a power cut brought the file back, the next freeze would use these outdated values.
+            sync_directory(self._directory)
 
     def _open(self) -> "LastKnownGood":
         # Imported here, because that module loads diskcache, which is slow to import.

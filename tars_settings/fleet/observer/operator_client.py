@@ -4,6 +4,7 @@ import threading
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from queue import SimpleQueue
 from typing import NamedTuple
 
 from tars_settings.connection.address import BrokerAddress
@@ -52,6 +53,7 @@ it.
 """
 LISTING_ATTEMPTS = 3
 """How often to try listing the scopes. It starts over after a reconnect, or if the broker proves to be late."""
+UNSAVED = "this host has not saved the push yet, so a power cut can lose it: check the disk of the state directory"
 
 
 class Batch:
@@ -86,6 +88,12 @@ class _Barrier(Event, frozen=True):
     """The client has handled all earlier events once it sets *reached*."""
 
     reached: threading.Event
+
+
+class _SaveRequested(Event, frozen=True):
+    """The client must save now. It then puts why that has failed in *problems*, or else an empty string."""
+
+    problems: SimpleQueue[str]
 
 
 class _WildcardsRequested(Event, frozen=True):
@@ -392,6 +400,14 @@ class OperatorClient(Client):
                 if not self.signal.wait(lambda: self._count_unacknowledged() < count, timeout_s):
                     break
 
+    def wait_until_saved(self, timeout_s: float) -> str:
+        """Block until all earlier writes are on this host's disk. Return why they are not, or else an empty string."""
+        problems = SimpleQueue[str]()
+        self.send(_SaveRequested(problems))
+        with blocking_step(lambda: "Saving to this host's disk"):
+            is_done = self.signal.wait(lambda: not problems.empty(), timeout_s)
+        return problems.get() if is_done else UNSAVED
+
     def republish(self, topics: Collection[str], timeout_s: float) -> bool:
         """Publish what this host holds on *topics*, and return whether a read finds all of it retained.
 
@@ -453,6 +469,9 @@ class OperatorClient(Client):
                     self._subscriptions.connection.publish(topic, payload)
             case Connected() if self._subscriptions:
                 self._subscriptions.connection.wakes_on_acknowledgement = True
+            case _SaveRequested(problems):
+                self._save()
+                problems.put(self._saver.problem)
             case _Barrier(reached):
                 reached.set()
             case Received(topic, retained=True) if topic == self.peer.store.topics.trust:
