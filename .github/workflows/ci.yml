@@ -23,14 +23,14 @@ jobs:
       # Tests kill processes, whose orphans need an init process to reap them.
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           fetch-depth: 0 # The compatibility tests run earlier releases from the history.
           persist-credentials: false
       - name: Let root read the history
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install micromamba, which provides the other Python versions
-        uses: mamba-org/setup-micromamba@v3
+        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
       - run: ./.ci/run
@@ -43,7 +43,7 @@ jobs:
       image: python:3.11-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - run: ./.ci/run -e pre-releases
@@ -52,10 +52,10 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"
       - run: ./.ci/demo
