@@ -5,7 +5,7 @@ import shutil
 import threading
 from contextlib import contextmanager
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -15,7 +15,7 @@ from tars_settings.fleet import fleet as fleet_module
 from tars_settings.fleet.credentials.credentials import MESSAGES_FILE
 from tars_settings.storage.replica import Replica
 from tests.support.command_line import Person
-from tests.support.slow_loads import Stt, damage, swap_model
+from tests.support.slow_loads import Stt, damage, hold, swap_model
 
 CANARY = "--canary", "board", "--bake", "1s"
 FULL_DISK = "the disk is full"
@@ -63,6 +63,8 @@ def answer_yes(monkeypatch):
 
 
 def press_ctrl_c(monkeypatch):
+    hold("base")  # The worker then holds its acknowledgement back.
+
     def show(text):
         if "1 worker" in text:
             raise KeyboardInterrupt
@@ -131,6 +133,13 @@ def test_a_push_warns_if_the_disk_does_not_respond(ann, board, monkeypatch):
 
     monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", save_briefly)
     assert "has not saved the push yet" in ann.type("push", "stt", "model=base")
+
+
+@pytest.mark.parametrize("options", [(), CANARY], ids=["push", "rollout"])
+def test_ctrl_c_during_the_save_still_reports_the_push(ann, board, monkeypatch, options):
+    monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", Mock(side_effect=KeyboardInterrupt))
+    output = " ".join(ann.type("push", "stt", "model=base", *options, exit_code=1).split())
+    assert "of stt is published and stays in effect" in output
 
 
 def test_an_apply_saves_each_scope_once(ann, board):
