@@ -133,6 +133,20 @@ def test_a_rollback_that_a_healthy_worker_rejects_is_offered_its_own_undo(ann, j
     ann.type("status")
 
 
+def test_an_unset_that_exposes_a_rejected_value_is_offered_its_own_undo(ann, join):
+    class Listener(Settings, service="listener"):
+        models: DirectoryPath | None = None
+
+    live = join("board", Listener)
+    Path("own").mkdir()
+    ann.type("push", "listener", "models=missing", "--force", exit_code=1)
+    ann.type("push", "listener@board", "models=own")
+    arguments = offer(ann.type("unset", "listener@board", "models", exit_code=1))
+    assert arguments[1] == "listener@board"
+    ann.type(*arguments)
+    assert live.current.models == Path("own")
+
+
 def test_a_rollback_from_a_bad_value_to_a_bad_default_is_offered_nothing(ann, board):
     damage("tiny")
     push_damaged(ann, "cut")

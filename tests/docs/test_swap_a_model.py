@@ -39,6 +39,7 @@ class Application:
     """The guide's program, with a stand-in for faster-whisper whose loads end when the test allows it."""
 
     def __init__(self) -> None:
+        self.is_loading = threading.Event()
         self.may_load = threading.Event()
         self.is_serving = threading.Event()
         self.may_stop = threading.Event()
@@ -56,6 +57,7 @@ class Application:
 
     def load(self, name: str) -> str:
         """Stand in for `WhisperModel`. The default model loads at once."""
+        self.is_loading.set()
         if name != "tiny":
             self.may_load.wait()
         if name in self.damaged:
@@ -87,12 +89,12 @@ def workers(ann: Person, broker: Mosquitto, tmp_path: Path) -> Workers:
 
 
 @contextlib.contextmanager
-def running(application: Application, program: str, workers: Workers) -> Iterator[None]:
+def running(application: Application, program: str, workers: Workers, until: threading.Event) -> Iterator[None]:
     thread = threading.Thread(target=application.run, args=[program])
     try:
         with patch.dict(os.environ, workers.environment("kitchen")):
             thread.start()
-            wait_until(application.is_serving.is_set)
+            wait_until(until.is_set)
         workers.wait_for("kitchen", "stt")
         yield
     finally:
@@ -103,7 +105,7 @@ def running(application: Application, program: str, workers: Workers) -> Iterato
 
 @pytest.fixture
 def application(stopped: Application, workers: Workers) -> Iterator[Application]:
-    with running(stopped, PROGRAM, workers):
+    with running(stopped, PROGRAM, workers, until=stopped.is_serving):
         yield stopped
 
 
@@ -177,7 +179,7 @@ def test_the_fallback_answers_after_a_restart_on_a_bad_model_and_reports_it(
     ann.type("push", "stt", "model=base", "--force")
     ann.type("push", "stt", "model=/models/truncated", "--force")
     stopped.may_load.set()
-    with running(stopped, WITH_FALLBACK, workers):
+    with running(stopped, WITH_FALLBACK, workers, until=stopped.is_serving):
         assert stopped.model == "tiny"
         wait_until(lambda: "tars-settings rollback stt 2" in " ".join(ann.run("status").output.split()))
         ann.type("rollback", "stt", "2")
@@ -192,20 +194,13 @@ def test_the_fallback_does_not_hide_a_misspelt_key(stopped: Application, workers
 
 
 def test_under_asyncio_a_plain_callback_ends_on_a_model_that_is_pushed_during_the_first_load(
-    ann: Person, broker: Mosquitto, stopped: Application, workers: Workers
+    ann: Person, stopped: Application, workers: Workers
 ) -> None:
     head, block = PROGRAM.split("with join")
     block = f"with join{block}".replace("run()", "await asyncio.to_thread(run)")
     program = f"import asyncio\n{head}async def main():\n{textwrap.indent(block, '    ')}\nasyncio.run(main())"
     ann.type("push", "stt", "model=base", "--force")
-
-    def push_during_the_first_load() -> None:
-        wait_until(lambda: "is still running" in ann.run("status").output)
+    with running(stopped, program, workers, until=stopped.is_loading):
         ann.run("push", "stt", "model=small", "--timeout", "2s")
         stopped.may_load.set()
-
-    operator = threading.Thread(target=push_during_the_first_load)
-    operator.start()
-    with running(stopped, program, workers):
-        operator.join()
-        wait_until(lambda: stopped.model == "small")
+        wait_until(lambda: stopped.is_serving.is_set() and stopped.model == "small")

@@ -11,7 +11,6 @@ from tars_settings.fleet.snapshot.calls import (
     Revision,
     calls_failed_at_crash,
     failed_calls,
-    running_calls,
     select_calls,
 )
 from tars_settings.fleet.snapshot.holdings import WorkerView
@@ -30,8 +29,7 @@ def find_healthy(result: PushResult, before: FleetSnapshot, after: FleetSnapshot
     """Return the workers that are known to have accepted and loaded all their values before a push."""
     healthy = set()
     for worker in before.workers(result.scope):
-        status = worker.status
-        if worker.is_online and not (status.refused or failed_calls(status) or running_calls(status)):
+        if _is_healthy(before.worker_views.of(worker)):
             healthy.add(worker.name)
     # A worker that has only just started does not list its first load yet, so it looks healthy. It was not, if it has
     # since failed on other pushes only. A healthy one can fail on those too, if this push has unset their override.
@@ -40,6 +38,12 @@ def find_healthy(result: PushResult, before: FleetSnapshot, after: FleetSnapshot
         if failed and not select_calls(failed, Revision(result.scope, result.epoch)):
             healthy.discard(worker.name)
     return healthy
+
+
+def _is_healthy(view: WorkerView) -> bool:
+    # A worker also reports its rejection of a value that a narrower scope overrides. That value does it no harm.
+    rejects_value = view.has_rejections and any(map(view.find_refusal, view.find_changes_in_effect()))
+    return view.is_online and not (rejects_value or view.failed_calls or view.running_calls)
 
 
 def find_cure_for_push(result: PushResult, before: FleetSnapshot, after: FleetSnapshot) -> Cure | None:
