@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from tests.model.loads.faults import Fault
 from tests.model.loads.history import NEW, OLD
+from tests.model.loads.limits import Limit
 
 EXTRA_WAIT_S = 20
 FIRST_LOAD_WAIT_S = 3
@@ -19,8 +19,8 @@ class Judge:
         self._world, self._clock, self._bake_s = world, clock, bake_s
         self.groups = []
         """The groups that the rollout has reached."""
-        self.fault = None
-        """The known fault through which a stage has passed, if any."""
+        self.limit = None
+        """The known limit through which a stage has passed, if any."""
         self._veterans = []
         """The processes that were online when their stage began."""
         self._bake_end_s = 0
@@ -47,13 +47,13 @@ class Judge:
                 continue
             assert not process.calls, f"the stage did not wait for the load of {process}"
             assert self._is_overdue, f"the stage did not let {process} begin its load"
-            self.fault = Fault.EARLY_PASS
+            self.limit = Limit.EARLY_PASS
         units = {_unit(process.host) for process in self._canaries}
         for process in self._veterans:
             assert _unit(process.host) in units, f"the stage did not wait for a successor of {process}"
 
     def explain_abort(self):
-        """Return the manual's reason for aborting at this moment, or else a known `Fault`."""
+        """Return the manual's reason for aborting at this moment, or else a known `Limit`."""
         now_s = self._clock.now_s
         if self._world.failures:
             return self._explain_failure()
@@ -83,15 +83,15 @@ class Judge:
         for process in ignored:
             assert process.is_additional, f"the rollout went on after the failure of {process}"
             assert not process.is_online, f"the rollout went on after the failure of {process}"
-        return Fault.LATE_ABORT if ignored else "a load failed"
+        return Limit.LATE_ABORT if ignored else "a load failed"
 
     def _find_false_alarm(self):
         loading_hosts = {process.host for process in self._find_overdue()}
         for host in loading_hosts:
             if all(load.duration_s == 0 for load in self._world.successes[host]):
-                return Fault.UNSEEN_LOAD
+                return Limit.UNSEEN_LOAD
         if self._world.renamed_hosts & (loading_hosts | self._find_incomplete_hosts()):
-            return Fault.NAME_TAKEOVER
+            return Limit.NAME_TAKEOVER
         raise AssertionError("a good value was aborted for no reason that the manual lists")
 
     def _find_overdue(self):

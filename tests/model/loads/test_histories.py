@@ -6,7 +6,6 @@ from random import Random
 
 import pytest
 
-from tests.model.loads.faults import Fault
 from tests.model.loads.history import ENDLESS_S, Event, History, Host, Load, Restart
 from tests.model.loads.trial import play
 
@@ -89,5 +88,3 @@ def test_a_model_passes_its_canaries_only_once_they_have_loaded_it(number, recor
     random = Random(f"{number} {os.environ.get('MODEL_SEED', '')}")
     verdict = play(choose_history(random)).verdict
     record_property("outcome", str(verdict))
-    if isinstance(verdict, Fault):
-        pytest.xfail(verdict.value)

@@ -12,9 +12,9 @@ from tars_settings.fleet.observer.observer import Observer
 from tars_settings.fleet.session import Session
 from tars_settings.testing import InMemoryFleet
 from tests.model.loads.clock import OperatorClock
-from tests.model.loads.faults import Fault
 from tests.model.loads.history import NEW
 from tests.model.loads.judge import Judge
+from tests.model.loads.limits import Limit
 from tests.model.loads.world import World
 
 CALLBACK_WAIT_S = sys.float_info.min
@@ -22,8 +22,8 @@ CALLBACK_WAIT_S = sys.float_info.min
 
 
 class Outcome(NamedTuple):
-    verdict: str | Fault
-    """`promoted`, the manual's reason for the abort, or a known fault."""
+    verdict: str | Limit
+    """`promoted`, the manual's reason for the abort, or a known limit."""
     at_s: int
     error: str
 
@@ -60,7 +60,7 @@ class _Trial:
         is_promoted = result.rollout.state == "completed"
         assert is_promoted == (self._scope == "app")
         verdict = "promoted" if is_promoted else self._judge.explain_abort()
-        outcome = Outcome(self._judge.fault or verdict, self._clock.now_s, str(result.error or ""))
+        outcome = Outcome(self._judge.limit or verdict, self._clock.now_s, str(result.error or ""))
         self._world.finish()
         self._judge.check_end(is_promoted=is_promoted)
         return outcome

@@ -1,12 +1,9 @@
-"""Where a rollout departs from the manual. A history that meets one is an expected failure.
-
-`test_faults.py` has the shortest history of each. Delete a fault here once it is fixed, or the manual describes it.
-"""
+"""The exceptions that the reference makes to its rules for loads. `test_limits.py` has the shortest history of each."""
 
 from enum import Enum
 
 
-class Fault(Enum):
+class Limit(Enum):
     EARLY_PASS = "a stage passes if a process joins just before the 20 seconds are up, and has not begun its load"
     LATE_ABORT = "if an additional process of a host crashes, the rollout goes on until the bake time has ended"
     UNSEEN_LOAD = "a load that succeeds at once does not end the wait for its host's new processes"
