@@ -32,7 +32,12 @@ def encode_value(key: str, value: Any) -> Any:
         pass
     except (TypeError, ValueError) as error:
         raise PushError(f"{key} cannot be pushed, because JSON cannot express its value: {error}") from None
-    raise PushError(f"{key} cannot be pushed, because its value is nested more than 50 levels deep")
+    raise nested_too_deeply(key)
+
+
+def nested_too_deeply(key: str) -> PushError:
+    """Return the error for a value that exceeds the limit on nesting."""
+    return PushError(f"{key} cannot be pushed, because its value is nested more than 50 levels deep")
 
 
 def to_json(value: Any) -> Any:

@@ -14,7 +14,7 @@ from typing import Any
 from tars_settings.durations import parse_duration
 from tars_settings.schema.aliases import find_field_names
 from tars_settings.schema.choices import match_choices
-from tars_settings.schema.encoding import to_json
+from tars_settings.schema.encoding import nested_too_deeply, to_json
 from tars_settings.schema.model import Schema, options_of, schemas_below, schemas_of_item, type_name
 from tars_settings.schema.validation import ValueValidator, validation_error
 
@@ -51,18 +51,24 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
     """Convert user-supplied strings, and values loaded from files, into the JSON values to push.
 
     If the schemas of different services or versions disagree about a string, it is pushed unparsed, and each worker
-    parses it.
+    parses it. Raises PushError for a value that is nested too deeply to parse.
     """
     result = {}
     for key, value in texts.items():
-        known = [schema for schema in schemas if schema.find(key)]
-        if not known:
-            result[key] = _parse_unknown(value)
-            continue
-        candidates = [_parse_input(schema, key, value) for schema in known]
-        schemas_agree = len(set(map(repr, candidates))) == 1
-        result[key] = candidates[0] if schemas_agree else _parse_disputed(known, key, value, candidates)
+        try:
+            result[key] = _parse_for_all(schemas, key, value)
+        except RecursionError:
+            raise nested_too_deeply(key) from None
     return result
+
+
+def _parse_for_all(schemas: Sequence[Schema], key: str, value: Any) -> Any:
+    known = [schema for schema in schemas if schema.find(key)]
+    if not known:
+        return _parse_unknown(value)
+    candidates = [_parse_input(schema, key, value) for schema in known]
+    schemas_agree = len(set(map(repr, candidates))) == 1
+    return candidates[0] if schemas_agree else _parse_disputed(known, key, value, candidates)
 
 
 def parse_stored(schemas: Sequence[Schema], key: str, value: Any) -> Any:

@@ -176,7 +176,11 @@ def test_a_wrong_request_gets_the_sentence_of_the_command_line(
     assert error in response.json()["error"]
 
 
-@pytest.mark.parametrize("headers", [{"Sec-Fetch-Site": "cross-site"}, {"Origin": "https://attacker.example"}], ids=str)
+@pytest.mark.parametrize(
+    "headers",
+    [{"Sec-Fetch-Site": "cross-site"}, {"Origin": "https://attacker.example"}, {"Origin": "http://["}],
+    ids=str,
+)
 def test_another_website_cannot_use_the_login_of_a_person(program: httpx.Client, headers: dict[str, str]) -> None:
     response = program.post("/api/undo", json={"scope": "stt-worker", "epoch": 1}, headers=headers)
     assert response.status_code == 403

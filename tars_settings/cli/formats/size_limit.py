@@ -46,6 +46,19 @@ def require_short_blanks(text: str) -> None:
             )
 
 
+def require_short_names(content: object) -> None:
+    """Raise ValueError if a parsed file's dotted names are too large in total. Each repeats all the names above it."""
+    budget = Budget("its nested names expand to", "Use shorter names")
+    pending = [(content, 0)]
+    while pending:
+        value, parent_length = pending.pop()
+        if isinstance(value, dict):
+            for name, inner in value.items():
+                length = parent_length + len(str(name))
+                budget.spend(length)
+                pending.append((inner, length))
+
+
 class Budget:
     """Counts the expanded size of one file. The *cause* and *remedy* make up the error message."""
 
