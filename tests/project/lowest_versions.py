@@ -1,4 +1,4 @@
-"""Fail unless each required dependency is installed at its declared minimum. `tox -e lowest` runs this first."""
+"""Fail unless each dependency, also of `cli` and `ui`, is installed at its minimum. `tox -e lowest` runs this first."""
 
 import sys
 import tomllib
@@ -22,5 +22,6 @@ def find_mismatches(requirements: Iterable[str]) -> list[str]:
 
 if __name__ == "__main__":
     project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
-    if mismatches := find_mismatches(project["dependencies"]):
+    extras = project["optional-dependencies"]
+    if mismatches := find_mismatches([*project["dependencies"], *extras["cli"], *extras["ui"]]):
         sys.exit(f"{'; '.join(mismatches)}. Run tox with tox-uv, or pin the minimum under `lowest` in tox.ini.")
