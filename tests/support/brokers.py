@@ -79,6 +79,12 @@ class Mosquitto:
         path = self.directory / "log"
         return path.read_text(errors="replace") if path.exists() else ""
 
+    @property
+    def pid(self) -> int:
+        """The ID of the running broker's process."""
+        assert self._process is not None, "mosquitto is not running"
+        return self._process.pid
+
     def __enter__(self) -> Self:
         self.start()
         return self
