@@ -1,7 +1,9 @@
 """Access to a running worker where `Live` offers none. A redesign of the worker changes only this module."""
 
 import math
+import sys
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -9,8 +11,9 @@ from weakref import WeakSet
 
 import pytest
 
-from tars_settings import Live
+from tars_settings import Fleet, Live
 from tars_settings.connection.fork import clients
+from tars_settings.live.binding.binding import Binding
 from tars_settings.live.reports import query_responder
 from tars_settings.live.start import empty_start, fetch_handover
 from tars_settings.live.work import shared_counts
@@ -65,6 +68,51 @@ def record_states(monkeypatch: pytest.MonkeyPatch, record: Callable[[Any], None]
         replace_current(live, settings)
 
     monkeypatch.setattr(Live, "_replace_current", record_and_replace)
+
+
+def run_before_registration(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    """Call *action* whenever a handle has read the settings that a callback begins with, but has not added it yet."""
+    add_callback = Live._add_callback
+    monkeypatch.setattr(Live, "_add_callback", lambda *arguments: (action(), add_callback(*arguments))[1])
+
+
+def run_before_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    """Call *action* whenever an update has changed the joined object, but nothing else."""
+    publish = Binding._publish
+    monkeypatch.setattr(Binding, "_publish", lambda *arguments: (action(), publish(*arguments)))
+
+
+def run_during_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    """Call *action* whenever an update has replaced `current`, in the handles that start from now on."""
+    replace_current = Live._replace_current
+    monkeypatch.setattr(Live, "_replace_current", lambda *arguments: (replace_current(*arguments), action()))
+
+
+def hold_after_waking(monkeypatch: pytest.MonkeyPatch, live: Live[Any], until: Callable[[], object]) -> None:
+    """Stop the next update as soon as it has woken the application, and let it go on when *until* holds."""
+    old, notify = live.current, live._notifier.notify
+
+    def notify_and_wait() -> None:
+        notify()
+        if live.current is not old:
+            wait_until(until)
+            monkeypatch.setattr(live._notifier, "notify", notify)
+
+    monkeypatch.setattr(live._notifier, "notify", notify_and_wait)
+
+
+def count_threads_in(function: Callable[..., Any]) -> int:
+    """Return how many threads have called a function, and not yet returned from it."""
+    frames = [frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top)]
+    return sum(frame.f_code is function.__code__ for frame in frames)
+
+
+def wait_for_rounds(live: Live[Any], fleet: Fleet) -> None:
+    """Block until *fleet* has any status that the worker was willing to publish before this call."""
+    wait_until_reported(live)
+    catch_up(live)
+    catch_up(live)
+    fleet.refresh()
 
 
 def get_cipher(live: Live[Any]) -> Cipher:
