@@ -15,7 +15,7 @@ from tars_settings import FleetConfig
 from tests.compatibility import members
 from tests.compatibility.interface import Facts, describe_release
 from tests.compatibility.outputs import describe_outputs
-from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
+from tests.compatibility.released_fleet import ARCHIVES, ReleasedFleet
 from tests.support.command_line import Person
 from tests.support.history import VERSIONS
 from tests.support.old_release import OldRelease
@@ -87,7 +87,7 @@ def test_a_config_that_the_last_release_has_pickled_has_every_field(old: OldRele
     assert vars(pickle.loads(bytes.fromhex(pickled))) == vars(FleetConfig(*arguments))
 
 
-@pytest.mark.parametrize("fleet", FOLDERS[-1:], indirect=True, ids=["last release"])
+@pytest.mark.parametrize("fleet", ARCHIVES[-1:], indirect=True, ids=["last release"])
 def test_the_results_of_all_commands_still_have_their_fields(fleet: ReleasedFleet) -> None:
     assert_kept([subject for subject in INTERFACE if " --json" in subject], describe_outputs(Person, fleet))
 
