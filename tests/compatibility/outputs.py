@@ -10,7 +10,6 @@ from typing import Any
 
 from tests.compatibility.interface import Facts
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.settings import SttSettings
 from tests.support.command_line import Person
 from tests.support.old_release import OldRelease
 
@@ -33,7 +32,7 @@ def describe_outputs(release: type[Person] | OldRelease, fleet: ReleasedFleet) -
         "VALUES": str(fleet.directory / "values.yaml"),
     }
     # This worker does not use the fleet's language.
-    fleet.workers.join("attic", SttSettings, STT_LANGUAGE="en", TARS_SETTINGS_GROUPS="hamburg")
+    fleet.workers.join("attic", fleet.model, STT_LANGUAGE="en", TARS_SETTINGS_GROUPS="hamburg")
     outputs = {}
 
     def read(command: str, person: Person = ann, exit_code: int = 0) -> Any:

@@ -63,11 +63,11 @@ def test_pushes_in_turn_lose_nothing_and_undo_nothing(
 def test_the_next_release_is_checked_against_the_values_of_old_workers(
     fleet: ReleasedFleet, old_worker: OldWorker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program = """
+    program = f"""
 from typing import Literal
-from tests.compatibility.settings import SttSettings
+from tests.compatibility.settings import {fleet.model.__name__} as Present
 
-class Next(SttSettings, service="stt-worker"):
+class Next(Present, service="stt-worker"):
     language: Literal["auto", "it"] = "auto"
 """
     (tmp_path / "next_stt.py").write_text(program)
@@ -128,15 +128,15 @@ def test_both_releases_show_the_same_fleet(
 @each_release
 def test_a_host_keeps_its_values_through_an_upgrade_and_back(old: OldRelease, fleet: ReleasedFleet) -> None:
     attic = fleet.workers.environment("attic")
-    with old.start_worker(SttSettings, attic):
+    with old.start_worker(fleet.model, attic):
         fleet.workers.wait_for("attic")
     values = fleet.expected["worker"] | {"audio": {"gain": 2, "device": "default"}}
     with patch.dict(os.environ, attic):
-        assert SttSettings().model_dump() == values
-    new_worker = fleet.workers.join("attic", SttSettings)
+        assert fleet.model().model_dump() == values
+    new_worker = fleet.workers.join("attic", fleet.model)
     fleet.ann.type("push", "stt-worker", "language=en")
     new_worker.close()
-    with old.start_worker(SttSettings, attic) as returned_worker:
+    with old.start_worker(fleet.model, attic) as returned_worker:
         assert returned_worker.stored == values | {"language": "en"}
 
 
