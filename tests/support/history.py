@@ -23,6 +23,7 @@ COMMITS = {
     "0.16.0": "4ac4386",
     "0.17.0": "ea1ae04",
     "0.18.0": "6b28681",
+    "0.19.0": "d3d2c9f",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
