@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from typing import Any
 
 import pytest
 from pydantic import SecretStr
@@ -16,12 +17,17 @@ class App(Settings, service="app"):
     rate: int = 1
     limits: dict[str, int] = {}
     logins: dict[str, SecretStr] = {}
+    options: dict[str, Any] = {}
 
 
 def read_command(output):
     """Return the arguments that a shell makes of the command in a message."""
     match = re.search("`tars-settings ((?:unset|push) .*)`|[Rr]un: tars-settings (.*)", output)
-    script = f"printf '%s\\n' {match[1] or match[2]}"
+    return read_arguments(match[1] or match[2])
+
+
+def read_arguments(text):
+    script = f"printf '%s\\n' {text}"
     return subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout.splitlines()
 
 
@@ -62,3 +68,12 @@ def test_the_apply_that_push_advises_names_its_file(ann, join, tmp_path, name):
     file = tmp_path / f"{name}.yaml"
     file.write_text("app:\n  rate: 2\n")
     assert read_command(ann.type("push", "app", "--file", file, exit_code=1)) == ["apply", str(file)]
+
+
+@odd_names
+@pytest.mark.parametrize(("typed", "advised"), [("=false", ":=false"), ("", "=VALUE"), (":=[", ":=null")])
+def test_an_argument_that_a_hint_advises_names_its_entry(ann, join, name, typed, advised):
+    join("a", App)
+    output = ann.run("push", "app", f"options.{name}{typed}").output
+    hint = re.search(f"[Uu]se (?:JSON such as )?(.*?{advised})", output)[1]
+    assert read_arguments(hint) == [f"options.{name}{advised}"]

@@ -8,6 +8,7 @@ from tars_settings.cli.terminal.output import warn
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.schema.model import Schema, options_of, schemas_below
 from tars_settings.schema.parsing import Number
+from tars_settings.text import quote_argument
 
 _BOOLEANS = {"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 _LEADING_ZERO = re.compile(r"[-+]?0\d")
@@ -25,7 +26,7 @@ def warn_of_boolean_strings(snapshot: FleetSnapshot, scope: str, values: Mapping
                 continue
             boolean = _BOOLEANS[scalar.lower()]
             if name == key:
-                hint = f"use {key}:={boolean} with push, or {boolean} in YAML"
+                hint = f"use {quote_argument(key)}:={boolean} with push, or {boolean} in YAML"
             else:
                 hint = f"write {boolean} without quotes"
             warn(f"{name} is set to the string '{scalar}'. For a boolean, {hint}")
