@@ -70,6 +70,14 @@ def test_unusable_lines_are_skipped_and_reported(tars_fleet: InMemoryFleet) -> N
         ]
 
 
+def test_a_sound_backup_of_another_fleet_with_the_same_prefix_is_blamed_on_the_keys(tars_fleet: InMemoryFleet) -> None:
+    with InMemoryFleet() as other:
+        other.push("api", {"rate": 2})
+        backup = list(other.export())
+    with pytest.raises(ConfigurationError, match=r"^this export belongs to another fleet: use its fleet key$"):
+        other_host(tars_fleet, "new", backup).open()
+
+
 def test_a_backup_without_a_valid_trust_document_is_rejected(tars_fleet: InMemoryFleet) -> None:
     tars_fleet.push("api", {"rate": 2})
     trust, journal = tars_fleet.export()
