@@ -1,10 +1,11 @@
 """Serializing pushes. A push needs the next revision, so it must first see all earlier pushes to its scope (W1)."""
 
 import math
+import os
 import secrets
 import time
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from operator import attrgetter
 
 import msgspec
@@ -48,6 +49,11 @@ class Publisher:
         self._client = observer.client
         self._observer = observer
         self._lock_path = config.state_dir / "push.lock"
+        self._turn_ends_s: dict[int, float] = {}
+        """When the publishing thread's turn expires, on the monotonic clock. The client's lock guards it.
+
+        The key is the process ID, so that a forked child does not wait for a thread of its parent.
+        """
         self._repaired_path = config.fleet_dir / "repaired-topics"
         self._repaired_topics: set[str] = set()
         """Topics that the broker had lost, on which workers may hold newer pushes than this host.
@@ -104,46 +110,81 @@ class Publisher:
         published.
         """
         with exclusive(self._lock_path, TIMEOUT_S):
-            self._read_earlier_pushes(scope, signer.key_id)
-            recording = Recording(self._observer.store.topics.journal(scope, signer.key_id))
-            # Start recording our journal's messages and take the snapshot under one lock. Otherwise both could miss a
-            # concurrent push, and the conflict would go undetected.
-            with self._client.signal.lock:
-                self._observer.recordings.add(recording)
-                pushes = self._observer.snapshot().pushes
-            check_expected(pushes, scope, expect_epoch)
-            check_seen(pushes, scope, delta, seen_epoch)
-            store = pushes.store
-            journals, topics = store.journals(scope), store.topics
-            repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
-            # If the broker had lost the trust document, it may also have lost all journals of this scope. So treat an
-            # empty scope as one that has lost data, rather than as a new one.
-            if not journals:
-                repaired |= self._repaired_topics & {topics.trust}
-            # A push that repeats our latest one is normally skipped. Never skip it if the broker had lost messages:
-            # workers may hold a later push that this host has not seen, and the repeat must replace that push.
-            last = None if repaired else _find_duplicate(store, scope, signer.key_id, delta)
-            if last and not self._observer.snapshot().is_worth_repeating(scope, last):
-                return PendingPush(self._observer, signer, scope, last), True
-            epoch = next_epoch(
-                journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document
-            )
-            if repaired:
-                epoch += UNSEEN_PUSHES
-            self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
-            nonce = "" if expect_epoch is None else secrets.token_urlsafe(NONCE_BYTES)
-            delta = place_after(journals, replace(delta, epoch=epoch, nonce=nonce))
-            delta = replace(delta, order=next_order(store, scope, delta.pushed_at))
-            push = PendingPush(self._observer, signer, scope, delta)
-            self.recent = dict([*self.recent.items(), ((scope, delta.epoch), push)][-MAX_RECENT:])
-            # Tell the caller the revision before publishing: from here on, the push may take effect even if this call
-            # is interrupted.
-            on_progress(PushResult(scope, delta.epoch, is_stored=False))
-            is_conditional = expect_epoch is not None or seen_epoch is not None
-            push.publish(store.assignments([scope]), recording, is_conditional=is_conditional)
-            return push, False
+            self.read_earlier_pushes(scope, signer.key_id)
+            # Take the turn only after the read, so that threads wait out an outage together, and not one after another.
+            with self._take_turn():
+                return self._check_and_publish(signer, scope, delta, expect_epoch, seen_epoch, on_progress)
 
-    def _read_earlier_pushes(self, scope: str, writer_id: str) -> None:
+    @contextmanager
+    def _take_turn(self) -> Iterator[None]:
+        """Block until no other thread is publishing. The lock file cannot ensure that: it may be unusable, or time out.
+
+        A turn expires after `TIMEOUT_S`, and passes to one waiting thread. A plain lock would let an `on_progress`
+        that never returns block all other pushes, including the one that aborts a rollout.
+        """
+        signal, process_id = self._client.signal, os.getpid()
+        with signal.lock:
+            while (remaining_s := self._turn_ends_s.get(process_id, -math.inf) - time.monotonic()) > 0:
+                signal.wait(lambda: process_id not in self._turn_ends_s, remaining_s)
+            end_s = self._turn_ends_s[process_id] = time.monotonic() + TIMEOUT_S
+        try:
+            yield
+        finally:
+            with signal.lock:
+                # If this turn has expired, another thread may be having its own.
+                if self._turn_ends_s.get(process_id) == end_s:
+                    del self._turn_ends_s[process_id]
+            signal.notify()
+
+    def _check_and_publish(
+        self,
+        signer: Signer,
+        scope: str,
+        delta: Delta,
+        expect_epoch: int | None,
+        seen_epoch: int | None,
+        on_progress: OnProgress,
+    ) -> tuple[PendingPush, bool]:
+        """Implement `publish`. The caller has read the earlier pushes, and it is this thread's turn."""
+        recording = Recording(self._observer.store.topics.journal(scope, signer.key_id))
+        # Start recording our journal's messages and take the snapshot under one lock. Otherwise both could miss a
+        # concurrent push, and the conflict would go undetected.
+        with self._client.signal.lock:
+            self._observer.recordings.add(recording)
+            pushes = self._observer.snapshot().pushes
+        check_expected(pushes, scope, expect_epoch)
+        check_seen(pushes, scope, delta, seen_epoch)
+        store = pushes.store
+        journals, topics = store.journals(scope), store.topics
+        repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
+        # If the broker had lost the trust document, it may also have lost all journals of this scope. So treat an
+        # empty scope as one that has lost data, rather than as a new one.
+        if not journals:
+            repaired |= self._repaired_topics & {topics.trust}
+        # A push that repeats our latest one is normally skipped. Never skip it if the broker had lost messages:
+        # workers may hold a later push that this host has not seen, and the repeat must replace that push.
+        last = None if repaired else _find_duplicate(store, scope, signer.key_id, delta)
+        if last and not self._observer.snapshot().is_worth_repeating(scope, last):
+            return PendingPush(self._observer, signer, scope, last), True
+        epoch = next_epoch(
+            journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document
+        )
+        if repaired:
+            epoch += UNSEEN_PUSHES
+        self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
+        nonce = "" if expect_epoch is None else secrets.token_urlsafe(NONCE_BYTES)
+        delta = place_after(journals, replace(delta, epoch=epoch, nonce=nonce))
+        delta = replace(delta, order=next_order(store, scope, delta.pushed_at))
+        push = PendingPush(self._observer, signer, scope, delta)
+        self.recent = dict([*self.recent.items(), ((scope, delta.epoch), push)][-MAX_RECENT:])
+        # Tell the caller the revision before publishing: from here on, the push may take effect even if this call
+        # is interrupted.
+        on_progress(PushResult(scope, delta.epoch, is_stored=False))
+        is_conditional = expect_epoch is not None or seen_epoch is not None
+        push.publish(store.assignments([scope]), recording, is_conditional=is_conditional)
+        return push, False
+
+    def read_earlier_pushes(self, scope: str, writer_id: str) -> None:
         """Catch up on a scope. Raises BrokerError or ConfigurationError if it is not safe to push."""
         store = self._observer.store
         topic = store.topics.journal(scope, writer_id)
