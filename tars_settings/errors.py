@@ -57,7 +57,10 @@ class ObjectionError(PushError):
 
 
 class ConflictError(PushError):
-    """You passed a revision as `expect_epoch` or `seen_epoch`, and another push was published after that revision."""
+    """You passed a revision as `expect_epoch` or `seen_epoch`, and another push was published after that revision.
+
+    `Fleet.roll_back` also raises it if another push changes one of the same settings during the call.
+    """
 
 
 class NotOpenError(BrokerError, AttributeError):

@@ -58,3 +58,34 @@ def once_the_push_is_stored(step: Step) -> Iterator[None]:
     with patch.object(PushPipeline, "publish", publish):
         yield
     assert not remaining, "no push was stored"
+
+
+@contextmanager
+def once_the_push_is_planned(step: Step) -> Iterator[None]:
+    """Run a step between the plan of the next push and its publication."""
+    real_publish = PushPipeline.publish
+    remaining = [step]
+
+    def publish(pipeline: PushPipeline, *arguments: Any, **options: Any) -> PushResult:
+        if remaining:
+            remaining.pop()()
+        return real_publish(pipeline, *arguments, **options)
+
+    with patch.object(PushPipeline, "publish", publish):
+        yield
+    assert not remaining, "no push was planned"
+
+
+@contextmanager
+def once_the_rollout_waits(step: Step) -> Iterator[None]:
+    """Run a step when a rollout first waits for news. Without a bake time, it has then examined its workers."""
+    real_wait = Session.wait_for_news
+    remaining = [step]
+
+    def wait_for_news(session: Session, news: object, timeout_s: float) -> object:
+        if remaining:
+            remaining.pop()()
+        return real_wait(session, news, timeout_s)
+
+    with patch.object(Session, "wait_for_news", wait_for_news):
+        yield
