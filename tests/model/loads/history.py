@@ -20,6 +20,8 @@ class Restart(NamedTuple):
     exit_after_s: int
     """From the end of the callback. With 0, the process exits while the operator is checking the statuses."""
     down_s: int
+    turn_s: int = 0
+    """How much longer the callback lasts in a pool's second process, which waits for its turn."""
 
 
 @dataclass(frozen=True)
@@ -33,7 +35,10 @@ class Host:
     deployment: str = ""
     restart: Restart | None = None
     startup_s: int = 0
-    """How long a new process takes from joining to its first load."""
+    """How long a new process takes from its first status to its first load. With 0, that load begins before the status.
+
+    Within a second, the operator looks first. So 2 stands for any moment of the third second.
+    """
     has_failed_before: bool = False
     """Whether its callback has failed on an earlier push, with the same error as a failing load."""
 

@@ -24,6 +24,12 @@ def restarted_by_callback(random, host, at_s):
     return [replace(host, restart=restart)], []
 
 
+def pool_restarted_in_turn(random, host, at_s):
+    callback_s, exit_after_s = random.choice([1, 2, 5]), random.choice([0, 1, 2])
+    restart = Restart(callback_s, exit_after_s, down_s=random.choice(GAPS_S), turn_s=random.choice([2, 5, 12]))
+    return [replace(host, processes=2, restart=restart)], []
+
+
 def restarted(random, host, at_s):
     return [host], [Event(at_s, "stop", host.name), Event(at_s + random.choice(GAPS_S), "start", host.name)]
 
@@ -54,7 +60,16 @@ def late_joiner(random, host, at_s):
     return [replace(host, deployment=deployment), late], [Event(at_s, "start", late.name)]
 
 
-STORIES = (steady, restarted_by_callback, restarted, restarted_with_overlap, recycling_pool, replaced_pod, late_joiner)
+STORIES = (
+    steady,
+    restarted_by_callback,
+    pool_restarted_in_turn,
+    restarted,
+    restarted_with_overlap,
+    recycling_pool,
+    replaced_pod,
+    late_joiner,
+)
 """Each returns the hosts and the events of one canary."""
 
 
