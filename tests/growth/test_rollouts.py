@@ -1,5 +1,7 @@
 """A check of the canaries costs the same, however many processes their pool has recycled during the stage."""
 
+from bisect import bisect_right
+from operator import attrgetter
 from types import SimpleNamespace
 
 import pytest
@@ -39,20 +41,27 @@ class Pool:
         return [self._master, self._child]
 
     def departures(self, since_s):
-        return self._departures[max(0, int(since_s)) :]  # There is one for each second.
+        return self._departures[bisect_right(self._departures, since_s, key=attrgetter("at_s")) :]
 
     def callback_crashes(self):
         return []
 
+    def check(self):
+        return self._stage._find_new_problems(self)
+
+    def stop_child(self, *problems):
+        child = Worker("app", "pool~2", replace(self._child.status, problems=problems))
+        self._departures.append(Departure(self._now_s, child, is_clean=True, is_host_online=True))
+
     def recycle(self):
         """Replace the child, and check the stage while the new one is loading and after it has loaded."""
         self._now_s += 1
-        self._departures.append(Departure(self._now_s, self._child, is_clean=True, is_host_online=True))
+        self.stop_child()
         loaded = create_process("pool~2", len(self._departures))
         self._child = Worker("app", "pool~2", replace(loaded.status, running=LOAD))
-        assert self._stage._find_new_problems(self) == []
+        assert self.check() == []
         self._child = loaded
-        assert self._stage._find_new_problems(self) == []
+        assert self.check() == []
 
 
 @pytest.fixture
@@ -71,3 +80,9 @@ def test_a_check_costs_no_more_after_10_000_recyclings_than_after_ten(pool):
         for _ in range(100):
             pool.recycle()
         assert count_lines(pool.recycle) <= early
+
+
+def test_a_departure_in_the_same_tick_of_the_clock_as_the_last_check_is_not_skipped(pool):
+    pool.recycle()
+    pool.stop_child("errors: many")
+    assert [note.message for note in pool.check()] == ["errors: many"]
