@@ -5,7 +5,7 @@ import subprocess
 from typing import Any
 
 import pytest
-from pydantic import SecretStr
+from pydantic import AliasChoices, Field, SecretStr
 
 from tars_settings import Settings
 
@@ -60,6 +60,17 @@ def test_the_push_that_apply_advises_for_a_secret_names_its_entry(ann, join, tmp
     (tmp_path / "app.yaml").write_text(f'app:\n  "logins.{name}": x\n')
     output = ann.type("apply", tmp_path / "app.yaml", exit_code=1)
     assert read_command(output) == ["push", "app", f"logins.{name}"]
+
+
+@odd_names
+def test_the_push_that_apply_advises_for_an_old_name_names_its_entry(ann, join, tmp_path, name):
+    class Renamed(Settings, service="app"):
+        quotas: dict[str, int] = Field({}, validation_alias=AliasChoices("quotas", "limits"))
+
+    join("a", Renamed)
+    ann.type("push", "app", f"limits.{name}=5")
+    (tmp_path / "app.yaml").write_text(f'app:\n  "quotas.{name}": 5\n')
+    assert read_command(ann.type("apply", tmp_path / "app.yaml")) == ["push", "app", f"quotas.{name}"]
 
 
 @odd_names
