@@ -70,7 +70,7 @@ def test_apply_keeps_the_other_fields_of_a_section_with_a_shared_alias(ann, join
 
 
 @pytest.mark.parametrize("aliases", [("probe", "health_check", "healthCheck"), ("healthCheck",)])
-def test_apply_keeps_the_other_fields_of_a_renamed_section_that_keeps_its_alias(ann, join, write, aliases):
+def test_a_file_keeps_the_other_fields_of_a_renamed_section_that_keeps_its_alias(ann, join, write, aliases):
     class Renamed(Settings, service="app"):
         probe: Check = Field(Check(), validation_alias=AliasChoices(*aliases))
 
@@ -80,6 +80,8 @@ def test_apply_keeps_the_other_fields_of_a_renamed_section_that_keeps_its_alias(
     ann.type("apply", file)
     assert dict(old.current.health_check) == dict(new.current.probe) == {"retries": 4, "interval": 5}
     assert "Nothing to do" in ann.type("apply", file)
+    ann.type("push", "app", "--file", write("healthCheck: {retries: 6}"))
+    assert dict(old.current.health_check) == dict(new.current.probe) == {"retries": 6, "interval": 5}
 
 
 @pytest.mark.parametrize("command", ["apply", "push"])
