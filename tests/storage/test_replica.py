@@ -275,6 +275,35 @@ def test_a_power_cut_does_not_take_back_what_was_saved(path: Path, monkeypatch: 
     assert levels == [3]
 
 
+def fail_at_commit(monkeypatch: pytest.MonkeyPatch, error_name: str, *, is_committed: bool) -> None:
+    """Let `COMMIT` raise one of SQLite's I/O errors."""
+
+    class Connection(sqlite3.Connection):
+        def execute(self, statement, *parameters):
+            if statement != "COMMIT":
+                return super().execute(statement, *parameters)
+            if is_committed:
+                super().execute(statement)
+            error = sqlite3.OperationalError("disk I/O error")
+            error.sqlite_errorname, error.sqlite_errorcode = error_name, getattr(sqlite3, error_name)
+            raise error
+
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Connection))
+
+
+def test_a_save_succeeds_if_the_directory_cannot_be_synced(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    fail_at_commit(monkeypatch, "SQLITE_IOERR_DIR_FSYNC", is_committed=True)
+    Replica(path).save(MESSAGES)
+    assert Replica(path).load() == MESSAGES
+
+
+def test_a_save_fails_if_the_file_cannot_be_synced(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    fail_at_commit(monkeypatch, "SQLITE_IOERR_FSYNC", is_committed=False)
+    with pytest.raises(StorageError, match="cannot be written: disk I/O error") as raised:
+        Replica(path).save(MESSAGES)
+    assert raised.type is StorageError
+
+
 def test_a_file_that_grows_while_it_is_read_is_not_taken_for_a_damaged_one(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
