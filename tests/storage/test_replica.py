@@ -16,7 +16,7 @@ import pytest
 
 from tars_settings.errors import StorageError
 from tars_settings.storage import replica as module
-from tars_settings.storage.replica import Replica
+from tars_settings.storage.replica import LockedError, Replica
 from tests.support.processes import fork, run_as_ordinary_user, run_in_child
 
 MESSAGES = {f"system/config/stt-worker/{writer:032x}": bytes([writer]) * 3000 for writer in range(20)}
@@ -245,7 +245,7 @@ def test_a_lock_delays_a_worker_only_briefly(path: Path, monkeypatch: pytest.Mon
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN EXCLUSIVE")
         assert Replica(path).load() == MESSAGES
-        with pytest.raises(StorageError, match="locked"):
+        with pytest.raises(LockedError, match="locked"):
             Replica(path).save({TOPIC: b"new"})
 
 
