@@ -13,12 +13,21 @@ from tars_settings.cli import command, pushing
 from tars_settings.errors import StorageError
 from tars_settings.fleet import fleet as fleet_module
 from tars_settings.fleet.credentials.credentials import MESSAGES_FILE
+from tars_settings.protocol.crypto import Signer
 from tars_settings.storage.replica import Replica
-from tests.support.command_line import Person
+from tests.support.command_line import TOPICS, Person
 from tests.support.slow_loads import Stt, damage, hold, swap_model
 
 CANARY = "--canary", "board", "--bake", "1s"
 FULL_DISK = "the disk is full"
+BEN, CY = (Signer(bytes([number]) * 32).public_key for number in (1, 2))
+TRUST_CHANGES = {
+    "add": ["keys", "add", "cy", CY],
+    "remove": ["keys", "remove", "ben"],
+    "revoke": ["keys", "revoke", "ben"],
+    "rotate root": ["keys", "rotate", "root"],
+    "rotate read": ["keys", "rotate", "read", "--finish"],
+}
 
 
 @pytest.fixture
@@ -110,14 +119,70 @@ def saving_pushes_with(save):
         yield
 
 
+def full_disk():
+    return saving_pushes_with(Mock(side_effect=StorageError(FULL_DISK)))
+
+
 @pytest.mark.parametrize("options", [(), CANARY], ids=["push", "rollout"])
 def test_a_push_that_cannot_be_saved_warns_once_and_succeeds(ann, board, options):
-    def fail():
-        raise StorageError(FULL_DISK)
-
-    with saving_pushes_with(fail):
+    with full_disk():
         output = ann.type("push", "stt", "model=base", *options)
     assert " ".join(output.split()).count(FULL_DISK) == 1
+
+
+@pytest.fixture(params=TRUST_CHANGES)
+def trust_change(request, ann, broker, set_runtime):
+    """A command that changes the trust document. Only its own request or its exit saves anything."""
+    set_runtime(broker.url, save_delay_s=3600)
+    ann.type("keys", "add", "ben", BEN)
+    if request.param == "rotate read":
+        ann.type("keys", "rotate", "read")
+    return TRUST_CHANGES[request.param]
+
+
+def read_saved_trust(person):
+    return Replica(next(person.state_dir.rglob(MESSAGES_FILE))).load()[TOPICS.trust]
+
+
+def test_a_printed_change_of_the_trust_document_is_on_disk(ann, trust_change, monkeypatch):
+    before, when_printed = read_saved_trust(ann), []
+    monkeypatch.setattr(command, "show", lambda *_: when_printed.append(read_saved_trust(ann)))
+    ann.type(*trust_change)
+    assert when_printed == [read_saved_trust(ann)] != [before]
+
+
+def test_a_trust_document_that_cannot_be_saved_warns_once_and_succeeds(ann, trust_change):
+    with full_disk():
+        result = ann.run(*trust_change, "--json")
+    assert (result.exit_code, result.stderr.count(FULL_DISK), result.stdout.count(FULL_DISK)) == (0, 1, 0)
+
+
+def test_status_saves_a_revocation_that_a_full_disk_has_missed(ann, broker):
+    ann.type("keys", "add", "ben", BEN)
+    with full_disk():
+        ann.type("keys", "revoke", "ben")
+    ann.run("status")
+    broker.restart(empty=True)
+    assert BEN not in ann.type("keys", "list")
+
+
+def test_ctrl_c_during_the_save_still_reports_the_new_root_key(ann, monkeypatch):
+    monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", Mock(side_effect=KeyboardInterrupt))
+    output = ann.type("keys", "rotate", "root")
+    assert "Stopped waiting" in output
+    assert "TARS_SETTINGS_ROOT_ID=" in output
+
+
+def test_a_new_fleet_that_cannot_be_saved_warns_once_and_succeeds(broker, tmp_path):
+    with full_disk():
+        result = Person("ben", tmp_path).run("init", broker.url, "--json")
+    assert (result.exit_code, result.stderr.count(FULL_DISK), result.stdout.count(FULL_DISK)) == (0, 1, 0)
+
+
+def test_an_import_that_cannot_be_saved_fails(ann):
+    backup = ann.run("export").stdout
+    with full_disk():
+        assert FULL_DISK in ann.type("import", "-", stdin=backup, exit_code=3)
 
 
 def test_a_push_warns_if_the_disk_does_not_respond(ann, board, monkeypatch):
@@ -132,7 +197,7 @@ def test_a_push_warns_if_the_disk_does_not_respond(ann, board, monkeypatch):
                 may_write.set()
 
     monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", save_briefly)
-    assert "has not saved the push yet" in ann.type("push", "stt", "model=base")
+    assert "has not saved the change yet" in ann.type("push", "stt", "model=base")
 
 
 @pytest.mark.parametrize("options", [(), CANARY], ids=["push", "rollout"])

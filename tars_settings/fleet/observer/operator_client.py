@@ -53,7 +53,7 @@ it.
 """
 LISTING_ATTEMPTS = 3
 """How often to try listing the scopes. It starts over after a reconnect, or if the broker proves to be late."""
-UNSAVED = "this host has not saved the push yet, so a power cut can lose it: check the disk of the state directory"
+UNSAVED = "this host has not saved the change yet, so a power cut can lose it: check the disk of the state directory"
 
 
 class Batch:
