@@ -130,6 +130,14 @@ def test_a_push_that_cannot_be_saved_warns_once_and_succeeds(ann, board, options
     assert " ".join(output.split()).count(FULL_DISK) == 1
 
 
+def test_an_aborted_rollout_that_cannot_be_saved_warns_once(ann, board):
+    damage("cut")
+    with full_disk():
+        output = " ".join(ann.type("push", "stt", "model=cut", *CANARY, exit_code=1).split())
+    assert "aborted" in output
+    assert output.count(FULL_DISK) == 1
+
+
 @pytest.fixture(params=TRUST_CHANGES)
 def trust_change(request, ann, broker, set_runtime):
     """A command that changes the trust document. Only its own request or its exit saves anything."""
