@@ -84,4 +84,4 @@ def test_a_push_is_saved_although_the_archive_is_locked(ann, broker, join):
         last = next(beam for beam in beams if LOCKED in ann.type("push", "stt", f"beam={beam}"))
     broker.restart(empty=True)
     ann.run("status")
-    assert join("new", Stt).settings.beam == last
+    assert join("new", Stt).current.beam == last

@@ -187,10 +187,11 @@ def test_a_new_fleet_that_cannot_be_saved_warns_once_and_succeeds(broker, tmp_pa
     assert (result.exit_code, result.stderr.count(FULL_DISK), result.stdout.count(FULL_DISK)) == (0, 1, 0)
 
 
-def test_an_import_that_cannot_be_saved_fails(ann):
-    backup = ann.run("export").stdout
+def test_an_import_that_cannot_be_saved_fails(ann, tmp_path):
+    backup = tmp_path / "fleet.jsonl"
+    ann.type("export", backup)
     with full_disk():
-        assert FULL_DISK in ann.type("import", "-", stdin=backup, exit_code=3)
+        assert FULL_DISK in ann.type("import", backup, exit_code=3)
 
 
 def test_a_push_warns_if_the_disk_does_not_respond(ann, board, monkeypatch):
