@@ -96,12 +96,18 @@ def test_a_push_just_before_a_start_adds_its_callbacks_fails_with_them(operator,
         plugin.close()
 
 
-def test_a_push_during_on_change_is_listed_as_failed_once_its_call_has_raised(operator, monkeypatch):
+def test_a_push_just_before_on_change_adds_its_callback_fails_with_it(operator, threads, monkeypatch):
+    registration = Gate()
+    run_before_registration(monkeypatch, registration.hold)
     with join(Api) as live:
         wait_for_worker(operator, "api")
-        run_before_registration(monkeypatch, lambda: operator.push("api", {"rate": 0}))
-        live.on_change(divide)
-        wait_until(lambda: operator.follow_push("api", 1).failed)
+        threads.submit(live.on_change, divide)
+        registration.wait_until_reached()
+        pushed = threads.submit(operator.push, "api", {"rate": 0}, force=True)
+        wait_until(lambda: live.current.rate == 0)
+        wait_for_rounds(live, operator)
+        registration.opened.set()
+        assert pushed.result().failed
 
 
 def test_a_reload_leaves_a_new_push_to_the_worker_which_waits_for_its_callback(operator, threads):
