@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
+from unittest.mock import Mock
 
 import pytest
 from pydantic import model_validator
@@ -173,3 +174,27 @@ def test_a_start_that_close_interrupts_still_has_settings():
     live = join(validated_by(lambda settings: live.close()))
     live.start()
     assert live.current.rate == 1
+
+
+def test_a_close_during_on_change_loses_no_acknowledgement(operator, threads, monkeypatch):
+    with join(Api) as live:
+        wait_for_worker(operator, "api")
+        registration = Gate()
+        run_before_registration(monkeypatch, registration.hold)
+        threads.submit(live.on_change, divide, "size")
+        registration.wait_until_reached()
+        pushed = threads.submit(operator.push, "api", {"rate": 2}, force=True)
+        wait_until(lambda: live.current.rate == 2)
+        live.close()
+        registration.opened.set()
+        assert pushed.result().applied
+
+
+def test_a_start_that_is_interrupted_before_its_callbacks_does_not_silence_the_worker(operator, monkeypatch):
+    monkeypatch.setattr("tars_settings.live.live.set_stale_start", Mock(side_effect=KeyboardInterrupt))
+    live = join(Api)
+    live.on_change(divide)
+    with pytest.raises(KeyboardInterrupt):
+        live.start()
+    wait_for_worker(operator, "api")
+    live.close()
