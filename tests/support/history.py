@@ -24,6 +24,7 @@ COMMITS = {
     "0.17.0": "ea1ae04",
     "0.18.0": "6b28681",
     "0.19.0": "d3d2c9f",
+    "0.20.0": "e8a5ee4",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
