@@ -123,6 +123,12 @@ def push_and_wait(page: Page) -> None:
     expect(page.get_by_role("status")).to_contain_text("applied it")
 
 
+def push_older_entry_to_group(fleet: InMemoryFleet) -> None:
+    """Give the group an entry of its own, so that a later push to a wider scope is the latest in both scopes."""
+    fleet.push(GROUP, {"logins.rui": "only-porto"})
+    fleet.advance(1)  # Pushes to different scopes are ordered by their second.
+
+
 def logins_of(worker: Worker) -> dict[str, str]:
     return {name: secret.get_secret_value() for name, secret in worker.current.logins.items()}
 
@@ -130,8 +136,7 @@ def logins_of(worker: Worker) -> dict[str, str]:
 def test_the_secrets_of_a_group_stay_in_the_group(
     page: Page, fleet: InMemoryFleet, member: Worker, outsider: Worker
 ) -> None:
-    # The latest push to the dict is the same in both scopes.
-    fleet.push(GROUP, {"logins.rui": "only-porto"})
+    push_older_entry_to_group(fleet)
     fleet.push(SERVICE, {"logins.ann": "old"})
     open_scope(page, GROUP)
     reveal(page, "logins")
@@ -146,7 +151,7 @@ def test_the_secrets_of_a_group_stay_in_the_group(
 
 @pytest.mark.parametrize("other", [SERVICE, "tts-worker"])
 def test_a_secret_that_arrives_late_is_not_shown_in_another_scope(page: Page, fleet: InMemoryFleet, other: str) -> None:
-    fleet.push(GROUP, {"logins.rui": "only-porto"})
+    push_older_entry_to_group(fleet)
     fleet.push("_all", {"logins.ann": "everywhere"})
     open_scope(page, GROUP)
     request = hold_reveal(page, "logins")
