@@ -72,6 +72,22 @@ def test_the_old_name_of_a_renamed_setting_reaches_both_releases_in_upper_case(a
     assert (old.current.rate, new.current.speed) == (5, 5)
 
 
+def test_a_variable_that_only_one_class_has_reaches_its_renamed_section(ann, tars_fleet):
+    class Pool(BaseModel):
+        size: int = 1
+
+    class Old(Settings, service="app", env_prefix="JOBS_", env_nested_delimiter="__"):
+        db: Pool = Pool()
+
+    class New(Settings, service="app", env_prefix="JOBS_", env_nested_delimiter="__"):
+        pool: Pool = Field(Pool(), validation_alias=AliasChoices("pool", "db"))
+
+    tars_fleet.join(Orders, instance="old")
+    old, new = tars_fleet.join(Old, instance="old"), tars_fleet.join(New, instance="new")
+    ann.type("push", "app", "JOBS_DB__SIZE=5")
+    assert (old.current.db.size, new.current.pool.size) == (5, 5)
+
+
 def test_a_file_may_have_nested_keys_that_only_one_release_has(ann, tars_fleet, tmp_path):
     class Cluster(BaseModel):
         leader: str = "localhost"
