@@ -11,6 +11,7 @@ class Limit(Enum):
 
     SHARED_FIELD_WITH_ALIAS = "Shared field with an alias"
     SHARED_PREFIX = "Shared prefix"
+    CASE_SENSITIVE_NEIGHBOUR = "Case-sensitive neighbour"
     UNREAD_VARIABLE = "Unread variable"
 
 
@@ -25,6 +26,8 @@ def find_limit(effect: Effect, meanings: list[set[Number]]) -> Limit | None:
             return Limit.SHARED_FIELD_WITH_ALIAS
         if len({number.owner.prefix for number in effect.changed}) == 1:
             return Limit.SHARED_PREFIX
+        if any(map(_is_named_like_its_variable, effect.changed - meaning)):
+            return Limit.CASE_SENSITIVE_NEIGHBOUR
     return None
 
 
@@ -40,6 +43,13 @@ def _is_alias(effect: Effect, meaning: set[Number]) -> bool:
     if fold(effect.name).startswith(prefixes):
         return False
     return any(field.aliases for number in meaning for field in number.route)
+
+
+def _is_named_like_its_variable(number: Number) -> bool:
+    """Return whether the variable of a number's top-level field is that field's name, and so no key of its own."""
+    field = number.route[0]
+    variable = field.aliases[0] if field.aliases else number.owner.prefix + field.name
+    return number.owner.is_case_sensitive and variable == field.name
 
 
 def _is_unread_variable(effect: Effect) -> bool:

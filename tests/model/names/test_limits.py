@@ -22,6 +22,11 @@ CASES = {
         SettingsClass("Orders", (DB,), prefix="APP_"),
         SettingsClass("Reports", (DB,), prefix="APP_", delimiter=None),
     ),
+    Limit.CASE_SENSITIVE_NEIGHBOUR: (
+        "ORDERS_DB__POOL_SIZE",
+        SettingsClass("Orders", (DB,), prefix="ORDERS_"),
+        SettingsClass("Reports", (DB,), is_case_sensitive=True),
+    ),
     Limit.UNREAD_VARIABLE: ("DB_POOL_SIZE", SettingsClass("Orders", (DB,), delimiter="_")),
 }
 
