@@ -4,10 +4,15 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.fleet.history.local_archive import JournalArchive
-from tars_settings.fleet.history.past_pushes import find_gaps, list_assignments
+from tars_settings.fleet.history.past_pushes import find_gaps, group_pushes, list_assignments
+from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.protocol.journal import Delta, Journal
+from tars_settings.protocol.legacy.markers import undo_marker
+from tars_settings.protocol.merge import Assignment
 from tars_settings.testing import InMemoryFleet
 from tests.growth.lines import assert_linear, count_lines
 from tests.simulator.fleet import OPS, sign_deltas
@@ -59,6 +64,29 @@ def test_a_rollback_and_a_search_are_linear_in_the_pushes(tars_fleet: InMemoryFl
             assert len(Timeline(snapshot, service).page(search="limit_4").entries) == pushes // 5
 
         return read
+
+    assert_linear(prepare, size=1)
+
+
+def test_undoing_a_dict_is_linear_in_the_hotfixes_that_were_rolled_back() -> None:
+    def prepare(hundreds: int) -> Callable[[], None]:
+        entries = [f"tenant_{number}" for number in range(100 * hundreds)]
+        pushes = [("quotas", dict.fromkeys(entries, 1), ""), ("quotas", dict.fromkeys(entries, 0), "")]
+        for entry in entries:
+            for key, bad, good in [(f"quotas.{entry}", 5, 0), ("rate", 5, 0)]:
+                pushes.append((key, bad, ""))
+                pushes.append((key, good, undo_marker(len(pushes))))
+        assignments = []
+        for epoch, (key, value, reason) in enumerate(pushes, start=1):
+            assignments.append(Assignment("app", key, value, epoch, "ann", "ann", at=epoch, reason=reason))
+        assignments.insert(2, replace(assignments[1], key="rate", value=0))
+        planner = RollbackPlanner("app", group_pushes(assignments, {}), assignments, {}, lambda _: True, 0, [])
+
+        def plan() -> None:
+            changes = planner.plan(2)
+            assert (changes.values, changes.unset) == ({"quotas": dict.fromkeys(entries, 1)}, ("rate",))
+
+        return plan
 
     assert_linear(prepare, size=1)
 

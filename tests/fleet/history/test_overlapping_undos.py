@@ -1,0 +1,64 @@
+"""Undoing a revision restores each value that still comes from it, whatever was pushed and rolled back in between."""
+
+from typing import Any, NamedTuple
+
+import pytest
+
+from tars_settings import PushError, Settings
+from tars_settings.testing import InMemoryFleet
+
+
+class AppSettings(Settings, service="app"):
+    quotas: dict[str, int] = {}
+
+
+class Undo(NamedTuple):
+    step: int
+    """The number of the step to undo. The first is 1."""
+    by: str = "ann"
+
+
+GOOD = {"quotas": {"a": 10, "b": 20}}
+BAD = {"quotas": {"a": 0, "b": 0}}
+HOTFIX = {"quotas.a": 5}
+
+HISTORIES = {
+    "a dict after its hotfix": ([GOOD, BAD, HOTFIX, Undo(3), Undo(2)], {"a": 10, "b": 20}),
+    "a hotfix after its dict": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3)], {"a": 10, "b": 20}),
+    "the first dict after both": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3), Undo(1)], {}),
+    "a dict under a hotfix": ([GOOD, BAD, HOTFIX, Undo(2)], {"a": 5, "b": 20}),
+    "an entry after a later dict": ([GOOD, HOTFIX, BAD, Undo(3), Undo(2)], {"a": 10, "b": 20}),
+    "a repeated dict": ([GOOD, BAD, BAD, Undo(2)], {"a": 10, "b": 20}),
+    "a dict that was pushed again over a hotfix": ([GOOD, BAD, {"quotas.c": 1}, BAD, Undo(2)], {"a": 10, "b": 20}),
+    "a dict with an entry set on purpose": ([GOOD, BAD, {"quotas.a": 0}, Undo(2)], {"a": 0, "b": 20}),
+    "a dict with that entry restored": ([GOOD, BAD, {"quotas.a": 0}, HOTFIX, Undo(4), Undo(2)], {"a": 0, "b": 20}),
+    "a rollback that two operators ran": ([GOOD, BAD, Undo(2), Undo(2, by="ben"), Undo(3)], {"a": 0, "b": 0}),
+}
+
+
+def play(fleet: InMemoryFleet, steps: list[Any]) -> list[int]:
+    """Return the revision of each step. Two operators take turns, so that a repeated push gets a revision too."""
+    revisions: list[int] = []
+    for step in steps:
+        if isinstance(step, Undo):
+            result = fleet.roll_back("app", revisions[step.step - 1], by=step.by)
+        else:
+            result = fleet.push("app", step, by=f"operator-{len(revisions) % 2}")
+        revisions.append(result.epoch)
+    assert len(set(revisions)) == len(steps)
+    return revisions
+
+
+@pytest.mark.parametrize(("steps", "expected"), HISTORIES.values(), ids=HISTORIES)
+def test_workers_get_the_earlier_values(tars_fleet: InMemoryFleet, steps: list[Any], expected: dict[str, int]) -> None:
+    live = tars_fleet.join(AppSettings)
+    play(tars_fleet, steps)
+    assert live.current.quotas == expected
+
+
+def test_a_push_that_repeats_a_rollback_is_a_later_change(tars_fleet: InMemoryFleet) -> None:
+    live = tars_fleet.join(AppSettings)
+    revisions = play(tars_fleet, [GOOD, BAD, GOOD, Undo(3), BAD])
+    with pytest.raises(PushError, match="later pushes have replaced all values"):
+        tars_fleet.roll_back("app", revisions[1])
+    assert live.current.quotas == {"a": 0, "b": 0}
