@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from tars_settings import ConfigurationError, Fleet
 from tars_settings.fleet.admin.backup import compare_export
+from tars_settings.protocol.writing.compaction import COMPLETE_DELTAS
 from tars_settings.testing import InMemoryFleet
-from tests.fleet.members import colleague, other_host, owned_fleet
+from tests.fleet.members import ApiSettings, colleague, other_host, owned_fleet
 from tests.support.command_line import TOPICS
 
 
@@ -36,6 +37,20 @@ def test_an_export_starts_with_the_trust_document_and_repeats_no_line(tars_fleet
     assert topics[0] == TOPICS.trust
     assert set(topics[1:]) == {TOPICS.journal("api", writer), TOPICS.journal("web", writer)}
     assert len(set(export)) == len(export)
+
+
+def test_an_export_is_intact_after_the_history_of_a_removed_writer_was_read(owner: InMemoryFleet) -> None:
+    with colleague(owner, "bob") as bob:
+        for rate in range(COMPLETE_DELTAS + 3):
+            bob.push("api", {"rate": rate}, force=True)
+            owner.settle()
+    owner.keys.remove("bob")
+    with Fleet(owner.config) as later:
+        assert later.history("api")[-1].values == {"rate": 0}  # Only the archive has this push.
+        export = later.export()
+    with restore(owner, export) as restored:
+        assert restored.problems == ()
+        assert owner.join(ApiSettings).current.rate == rate
 
 
 FORMATS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
