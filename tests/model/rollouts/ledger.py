@@ -62,6 +62,15 @@ class Ledger:
         if self._newest is not rollout:
             self._newest = Record.UNCLEAR
 
+    def end_stage(self, rollout, group):
+        """Roll back a stage that is in effect. That aborts the rollout, unless it has completed."""
+        rollout.groups.remove(group)
+        if rollout.ending is not Ending.COMPLETED:
+            self.abort(rollout)
+
+    def has_stage(self, rollout, group):
+        return rollout in self.in_effect() and group in rollout.groups
+
     def in_effect(self):
         """Return the rollouts that have a stage in effect."""
         return [rollout for rollout in self.rollouts if rollout.groups and self.now_s < rollout.expires_s]

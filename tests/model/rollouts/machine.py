@@ -45,6 +45,17 @@ failures = st.sampled_from([Fault.REPORT_PROBLEM, Fault.CRASH, Fault.KILL])
 pool_faults = st.builds(Faults, st.sampled_from(["west", "east"]), st.sampled_from(POOL_SEQUENCES))
 work = st.lists(st.sampled_from([*WORK, Fault.WORK_SUCCEEDS]), min_size=1, max_size=6).map(tuple)
 steps = st.integers(0, 2 * STEPS_PER_STAGE - 1)
+groups = st.sampled_from(["west", "east"])
+positions = st.sampled_from([None, -1, 0])
+"""Which of a group's rollouts to roll back by revision. None passes no revision."""
+endings = st.sampled_from(
+    [
+        Script(),
+        Script(is_killed_after_promotion=True),
+        Script(events={STEPS_PER_STAGE: Action.KILL_OPERATOR}),
+        Script(events={STEPS_PER_STAGE: Action.ABORT}),
+    ]
+)
 
 
 def scripts(events, requests_until_kill=st.just(math.inf)):  # noqa: B008 - a strategy is immutable.
@@ -137,6 +148,24 @@ class RolloutMachine(RuleBasedStateMachine):
     @operation(read_revisions)
     def roll_back(self):
         self.world.roll_back()
+
+    @rule(script=endings, seconds=st.sampled_from([0, 350, 900]), group=groups, position=positions)
+    @operation(read_revisions)
+    def roll_out_and_roll_back_group(self, script, seconds, group, position):
+        """A rollout whose operator was killed is stalled after 350 seconds, and has expired after 900."""
+        self._roll_out(script)
+        self.world.wait(seconds)
+        self._roll_back_group(group, position)
+
+    @rule(group=groups, position=positions)
+    def roll_back_group(self, group, position):
+        self._roll_back_group(group, position)
+
+    @operation(read_revisions)
+    def _roll_back_group(self, group, position):
+        rollouts = [it for it in self.world.ledger.rollouts if self.world.find_pushes(f"app@{group}", it)]
+        if rollouts:
+            self.world.roll_back_group(group, None if position is None else rollouts[position])
 
     @rule(position=st.sampled_from([0, -1]))
     def abort(self, position):

@@ -64,6 +64,7 @@ FATAL = {
         {WEST_BEGINS: hit("west-1", *[WORK] * 9), EAST_ENDS: hit("east-1", FAIL)},
     ),
     "conflicting push": ({}, {EAST_MIDDLE: Action.PUSH_SAME_KEY}),
+    "rollback of a group": ({}, {EAST_MIDDLE: Action.ROLL_BACK_GROUP}),
     "abort by another operator": ({}, {EAST_ENDS: Action.ABORT}),
 }
 HARMLESS = {
@@ -192,6 +193,31 @@ def test_an_abandoned_rollout_can_be_aborted_and_repeated(world):
     assert roll_out(world, KILLED) is Ending.ABANDONED
     world.abort(*world.ledger.in_effect())
     assert roll_out(world, west_only()) is Ending.COMPLETED
+
+
+@pytest.mark.parametrize(
+    ("script", "wait_s", "is_allowed"),
+    [
+        pytest.param(KILLED, 1, True, id="running"),
+        pytest.param(KILLED, 350, True, id="stalled"),
+        pytest.param(KILLED, 900, False, id="expired"),
+        pytest.param(ALARM, 1, True, id="aborted"),
+        pytest.param(west_only(), 1, False, id="completed"),
+    ],
+)
+def test_a_group_can_be_rolled_back_unless_its_rollout_has_expired_or_completed(world, script, wait_s, is_allowed):
+    roll_out(world, script)
+    world.wait(wait_s)
+    assert world.roll_back_group("west") == is_allowed
+    assert world.roll_back_group("west", *world.ledger.rollouts) == is_allowed
+
+
+def test_only_its_revision_ends_a_stage_that_a_promotion_has_left_behind(world):
+    assert roll_out(world, Script(is_killed_after_promotion=True)) is Ending.COMPLETED
+    (rollout,) = world.ledger.in_effect()
+    assert not world.roll_back_group("west")
+    assert world.roll_back_group("west", rollout)
+    assert not world.roll_back_group("west")
 
 
 @pytest.mark.parametrize(

@@ -27,6 +27,7 @@ class Action(Enum):
     PUSH_SAME_KEY = auto()
     PUSH_OTHER_KEY = auto()
     ROLL_BACK = auto()
+    ROLL_BACK_GROUP = auto()
     ABORT = auto()
 
 
@@ -46,6 +47,8 @@ class Script:
     """By step, counted across the stages from 0."""
     requests_until_kill: float = math.inf
     """How many pushes and queries the operator sends before it is killed."""
+    is_killed_after_promotion: bool = False
+    """Whether the operator is killed between its push to the service and the end of the stages."""
     force: bool = False
     requires_work: bool = False
 
@@ -127,6 +130,8 @@ class Trial:
                 return None
 
     def _on_progress(self, progress):
+        if self._script.is_killed_after_promotion and progress.push.scope == "app":
+            self._link.cut()
         if self._link.is_cut:
             raise OperatorKilled
         if progress.bake_left_s is None:
@@ -173,6 +178,9 @@ class Trial:
                 self._world.push(next(key for key in DEFAULTS if key != self._script.key))
             case Action.ROLL_BACK:
                 self._world.roll_back()
+            case Action.ROLL_BACK_GROUP:
+                self._world.roll_back_group(self._baked_groups[-1])
+                self._evidence.record_interference("another operator rolled back a stage")
             case Action.ABORT:
                 self._world.abort(self._record)
                 self._evidence.record_interference("another operator aborted the rollout")
@@ -202,9 +210,7 @@ class Trial:
     # The history tells only which pushes a killed operator got through. `World.check` confirms it on the applications.
 
     def _find_own_pushes(self, scope):
-        """Return the pushes to a scope that contain the rollout's value, oldest first."""
-        values = {self._script.key: self._record.value}
-        return [push for push in reversed(self._world.fleet.history(scope)) if push.values == values]
+        return self._world.find_pushes(scope, self._record)
 
     def _is_rolled_back(self, scope):
         return self._world.fleet.last_epoch(scope) > self._find_own_pushes(scope)[0].epoch

@@ -86,6 +86,50 @@ class World:
         self.check()
         return True
 
+    def roll_back_group(self, group, rollout=None):
+        """Roll back a group's stage of *rollout* by revision, or else its latest push. Return whether that was allowed.
+
+        After a success, the group no longer holds the rollout's value. The exception is a stage that a promotion has
+        left behind: its revision ends it, and the group inherits the value.
+        """
+        scope = f"app@{group}"
+        revision = self.find_pushes(scope, rollout)[0].epoch if rollout else None
+        rollout = rollout or self._find_latest_rollout(scope)
+        has_stage = self.ledger.has_stage(rollout, group)
+        is_completed = rollout.ending is Ending.COMPLETED
+        revisions = self.last_revisions()
+        try:
+            self.fleet.roll_back(scope, revision)
+        except PushError:
+            assert not has_stage or (is_completed and not revision), "the rollback of a stage was refused"
+            assert self.last_revisions() == revisions, "a refused rollback has published something"
+            self.check()
+            return False
+        if has_stage:
+            self.ledger.end_stage(rollout, group)
+        self.check()
+        if not (is_completed and has_stage and revision):
+            self._require_gone(rollout, group)
+        return True
+
+    def _require_gone(self, rollout, group):
+        # `roll_back` ends one stage, so a worker keeps the value if it is in the group of another stage too.
+        other_groups = [other for other in rollout.groups if self.ledger.has_stage(rollout, other)]
+        for application in self.applications:
+            is_reachable = application.is_running and not application.is_hung
+            if is_reachable and group in application.groups and not application.is_in_any(other_groups):
+                held = application.read(rollout.key)
+                assert held != rollout.value, f"the rollback has succeeded, but {application} still holds {held}"
+
+    def find_pushes(self, scope, rollout):
+        """Return the pushes to a scope that contain a rollout's value, oldest first."""
+        return [push for push in reversed(self.fleet.history(scope)) if push.values == {rollout.key: rollout.value}]
+
+    def _find_latest_rollout(self, scope):
+        """Return the rollout whose stage the latest push to a group has started or ended."""
+        values = self.fleet.history(scope)[0].values
+        return next(rollout for rollout in self.ledger.rollouts if values == {rollout.key: rollout.value})
+
     def abort(self, rollout):
         """Abort a rollout that has a stage in effect."""
         if rollout.ending is Ending.COMPLETED:
