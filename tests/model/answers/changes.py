@@ -54,11 +54,16 @@ class Push:
 @dataclass(frozen=True)
 class Rollback:
     scope: str
-    options: tuple[str, ...] = ()
+    epoch: int | None = None
+    to: int | None = None
 
     @property
     def command(self):
-        return ["rollback", self.scope, *self.options]
+        if self.to is not None:
+            return ["rollback", self.scope, "--to", str(self.to)]
+        if self.epoch is not None:
+            return ["rollback", self.scope, str(self.epoch)]
+        return ["rollback", self.scope]
 
     def __str__(self):
         return " ".join(self.command)

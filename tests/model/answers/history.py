@@ -118,10 +118,10 @@ class History:
     @operation(read_revisions)
     def _roll_back(self):
         scope = self._choose_pushed_scope()
-        options = [()]
+        rollbacks = [Rollback(scope)]
         for push in self._world.fleet.history(scope):
-            options += [(str(push.epoch),), ("--to", str(push.epoch))]
-        self._perform(scope, Rollback(scope, self._random.choice(options)))
+            rollbacks += [Rollback(scope, push.epoch), Rollback(scope, to=push.epoch)]
+        self._perform(scope, self._random.choice(rollbacks))
 
     @operation(read_revisions)
     def _apply(self):

@@ -3,7 +3,7 @@
 from tests.model.answers import granted
 from tests.model.answers.reasons import is_local, may_reject, misses_new_name, must_reject
 from tests.model.answers.releases import RESTART_ONLY
-from tests.model.answers.values import MASK, leaves, look_up, matches, overlap, pushed_numbers
+from tests.model.answers.values import leaves, look_up, matches, overlap, pushed_numbers
 
 NOT_APPLIED = ("refused", "hidden", "unknown", "stronger")
 
@@ -76,22 +76,19 @@ def _find_missed_keys(world, edit, application):
 
 
 def _is_real(world, edit, kind, application, key):
-    is_masked = edit.values.get(key) == MASK  # The values of a rollback are known only from its preview.
     match kind:
         case "refused":
             return may_reject(world, application, key)
         case "hidden":
             return is_local(application, key)
         case "unknown":
-            if is_masked and key not in application.release.keys:
-                return True
             return not application.defines(key) or misses_new_name(world, application, key, edit.values)
         case "stronger":
             is_missed = any(
                 overlap(key, other)
                 for other in (*_find_missed_keys(world, edit, application), *edit.unset, *edit.cancelled)
             )
-            may_differ = is_missed or is_masked or edit.values.get(key, "") is None
+            may_differ = is_missed or edit.values.get(key, "") is None
             return may_differ and _is_overridden(world, edit, application, key)
         case "restart":
             return key == RESTART_ONLY and application.needs_restart

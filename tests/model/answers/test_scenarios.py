@@ -33,6 +33,7 @@ def prepare(world, scope, values=None, **options):
     """Push without checking the answers."""
     world.pushed_to |= dict.fromkeys(pushed_numbers(values), scope)
     world.fleet.push(scope, values, force=True, **options)
+    world.revisions.record(scope)
     world.fleet.advance(1)
 
 
@@ -175,5 +176,5 @@ def test_a_rollback_restores_a_dict_without_the_entry_that_was_unset():
         prepare(world, "app", unset=["limits.read"])
         assert world.find("app@a").read_object()["limits"] == {}
         prepare(world, "app", unset=["limits"])
-        Trial(world, Random(0)).perform(Rollback("app", ()))
+        Trial(world, Random(0)).perform(Rollback("app"))
         assert world.find("app@a").read_object()["limits"] == {}

@@ -21,17 +21,21 @@ class Trial:
         self._random = random
         self._run = world.surfaces.run
         self._before = Moment.observe(world)
-        scopes = {scope for application in world.applications for scope in application.scopes}
-        self._temporary_keys = [it.key for scope in scopes for it in world.fleet.assignments(scope) if it.for_s]
+        self._scopes = {scope for application in world.applications for scope in application.scopes}
+        self._temporary_keys = [it.key for scope in self._scopes for it in world.fleet.assignments(scope) if it.for_s]
 
     def perform(self, change):
         match change:
             case Push():
                 self._push(change)
+                self._world.revisions.record(change.edit.scope)
             case Rollback():
                 self._roll_back(change)
+                self._world.revisions.record(change.scope, is_rollback=True)
             case Apply():
                 self._apply(change)
+                for scope in self._scopes:  # `--prune` also changes scopes that the file does not have.
+                    self._world.revisions.record(scope)
 
     def _push(self, push):
         dry_run = self._dry_run(push.command)
@@ -53,6 +57,7 @@ class Trial:
             self._check_outcome([push.edit], [dry_run.data], [result])
 
     def _roll_back(self, rollback):
+        renamed = pushed_numbers([it.value for it in self._world.stored(rollback.scope, NEW_NAME)])
         dry_run = self._dry_run(rollback.command)
         output = self._run(*rollback.command)
         assert bool(dry_run.data) == bool(output.data), "only one of the dry run and the rollback has failed"
@@ -61,12 +66,13 @@ class Trial:
             self._check_unchanged("a rollback that failed")
             return
         assert (dry_run.exit_code, output.exit_code) == (0, int(not output.data["is_ok"])), "an exit code is wrong"
-        edit = _parse_edit(dry_run.data)
-        if self._world.fleet.history(rollback.scope)[0].for_s:  # Only the rollback of a temporary push has a TTL.
+        self._world.revisions.check_rollback(rollback, self._world.read_objects())
+        pushed = self._world.fleet.history(rollback.scope)[0]
+        edit = Edit(rollback.scope, pushed.values, pushed.unset)
+        if pushed.for_s:  # Only the rollback of a temporary push has a TTL.
             edit = Edit(edit.scope, cancelled=edit.keys)
-        for change in dry_run.data["changes"]:  # A rollback uses the names of the push that it undoes.
-            if change["key"] == NEW_NAME and pushed_numbers(change.get("present")) & self._world.under_one_name:
-                self._world.under_one_name |= pushed_numbers(change.get("new"))
+        if renamed & self._world.under_one_name:  # A rollback uses the names of the push that it undoes.
+            self._world.under_one_name |= pushed_numbers(pushed.values.get(NEW_NAME))
         self._check_outcome([edit], [dry_run.data], [output.data])
 
     def _apply(self, apply):

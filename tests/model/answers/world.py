@@ -8,6 +8,7 @@ from tempfile import TemporaryDirectory
 from tars_settings.testing import InMemoryFleet
 from tests.model.answers.applications import State
 from tests.model.answers.releases import TOO_HIGH, Release
+from tests.model.answers.revisions import Revisions
 from tests.model.answers.surfaces import Surfaces
 from tests.model.answers.values import FIRST_PUSHED, overlap, pushed_numbers
 from tests.support.faulty_links import faulty_links
@@ -31,6 +32,7 @@ class World:
         self.directory = Path(self._stack.enter_context(TemporaryDirectory()))
         self.fleet = self._stack.enter_context(InMemoryFleet(manual_clock=True))
         self._stack.enter_context(faulty_links(self.fleet))
+        self.revisions = Revisions(self.fleet)
         self.surfaces = Surfaces(self.fleet, self.directory)
         self._stack.callback(self.surfaces.close)
         return self
