@@ -41,6 +41,8 @@ class Push(NamedTuple):
     entries: list[Entry]
     before: list[Entry]
     is_rollback: bool = False
+    undone: int | None = None
+    """The revision of the permanent push that this one has undone."""
 
 
 def is_under(key, *roots):
@@ -132,7 +134,7 @@ class Scope:
 
     def undo(self, revision, push):
         if push.entries[0].expires == math.inf:
-            self._restore(revision, push.before, {entry.key for entry in push.entries})
+            self._restore(revision, push.before, {entry.key for entry in push.entries}, undone=push.revision)
         else:
             cancelled = [entry._replace(expires=0) for entry in push.entries]
             self.pushes.append(Push(revision, cancelled, self.log, is_rollback=True))
@@ -142,14 +144,24 @@ class Scope:
         later = self.pushes[self.pushes.index(push) + 1 :]
         self._restore(revision, later[0].before, {entry.key for other in later for entry in other.entries})
 
-    def _restore(self, revision, log, keys):
+    def pushes_after(self, push):
+        """Return the later pushes, without each one that was undone in its turn, and without its rollback."""
+        later = []
+        for other in self.pushes[self.pushes.index(push) + 1 :]:
+            if later and other.undone == later[-1].revision and push.entries[0].expires == math.inf:
+                later.pop()
+            else:
+                later.append(other)
+        return later
+
+    def _restore(self, revision, log, keys, undone=None):
         roots = [key for key in keys if not is_under(key, *keys - {key})]
         permanent = effective([entry for entry in log if entry.expires == math.inf], 0)
         inside = [entry for entry in permanent if is_under(entry.key, *roots) and entry.key not in roots]
         outside = to_tree(entry for entry in permanent if entry not in inside)
         entries = [*(Entry(root, look_up(outside, root), is_restored=True) for root in roots)]
         entries += [entry._replace() for entry in inside]  # Copies, because entries are told apart by identity.
-        self.pushes.append(Push(revision, entries, self.log, is_rollback=True))
+        self.pushes.append(Push(revision, entries, self.log, is_rollback=True, undone=undone))
         # The earlier entries keep their order, which decides what an unset among them has removed.
         earlier = [entry for entry in log if is_under(entry.key, *roots) or any(entry is it for it in self.log)]
         later = [entry for entry in self.log if not (is_under(entry.key, *roots) or any(entry is it for it in log))]
