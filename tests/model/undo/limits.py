@@ -11,6 +11,7 @@ class Limit(Enum):
     SAME_VALUE = "can treat that value as if it still came from revision 10"
     SPARED_ENTRY = "the entry can end up with the wrong one of its earlier values"
     REPEATED_DICT = "can leave the entry with its value from that dict"
+    OVERTAKEN_ROLLBACK = "can then restore too much or too little"
 
 
 def find_limit(ledger, revision, key, value):
@@ -23,6 +24,8 @@ def find_limit(ledger, revision, key, value):
         return Limit.SPARED_ENTRY
     if _count_rollbacks(ledger, key) >= 1 and value in _repeated_values(ledger, key):
         return Limit.REPEATED_DICT
+    if revision.is_rollback and _is_from_further_back(ledger, revision, key) and value == revision.before[key].value:
+        return Limit.OVERTAKEN_ROLLBACK
     return None
 
 
@@ -69,3 +72,9 @@ def _repeated_values(ledger, key):
         if is_from_dict and len(origin.revisions) > 1:
             values.append(origin.value)
     return values
+
+
+def _is_from_further_back(ledger, revision, key):
+    """Return whether a key has its value from a later undo of an earlier revision, and has been restored since."""
+    sources = [ledger.revisions[number] for number in ledger.origins[key].revisions if number > revision.number]
+    return len(sources) > 1 and any(source.undone and source.undone < revision.number for source in sources)

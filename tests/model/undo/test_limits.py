@@ -23,13 +23,23 @@ def test_a_value_that_a_rollback_has_set_again_counts_as_the_revisions_own(trial
     assert trial.judge_every_undo("ann") == {Limit.SAME_VALUE}
 
 
-def test_an_entry_that_outlasted_its_dict_can_keep_an_earlier_value(trial):
+def test_an_entry_that_outlasted_its_dict_can_get_a_value_from_that_dict(trial):
     trial.push("ann", {"quotas": {"a": 1}})
-    trial.push("ann", {"quotas": {"a": 2}})
-    trial.push("ann", {"quotas.a": 3})
-    trial.undo("ann", 2)
+    trial.push("ann", {"quotas.a": 2})
+    trial.undo("ann", 1)
     trial.undo("ann", 3)
-    assert trial.judge_every_undo("ann") == {Limit.SPARED_ENTRY}
+    trial.undo("ann", 4)
+    assert Limit.SPARED_ENTRY in trial.judge_every_undo("ann")
+
+
+def test_undoing_a_rollback_can_overwrite_an_entry_that_a_later_rollback_removed(trial):
+    trial.push("ann", {"quotas.a": 1})
+    trial.push("ann", {"quotas": {"a": 2}})
+    trial.undo("ann", 2)
+    trial.undo("ann", 1)
+    trial.push("ann", {"quotas": {"b": 3}})
+    trial.undo("ann", 5)
+    assert Limit.OVERTAKEN_ROLLBACK in trial.judge_every_undo("ann")
 
 
 def test_an_entry_can_get_its_value_from_a_repeated_dict_that_was_rolled_back(trial):
