@@ -25,6 +25,7 @@ HOTFIX = {"quotas.a": 5}
 HISTORIES = {
     "a dict after its hotfix": ([GOOD, BAD, HOTFIX, Undo(3), Undo(2)], {"a": 10, "b": 20}),
     "a hotfix after its dict": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3)], {"a": 10, "b": 20}),
+    "a hotfix after its repeated dict": ([GOOD, BAD, BAD, HOTFIX, Undo(2), Undo(4)], {"a": 10, "b": 20}),
     "the first dict after both": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3), Undo(1)], {}),
     "a dict under a hotfix": ([GOOD, BAD, HOTFIX, Undo(2)], {"a": 5, "b": 20}),
     "an entry after a later dict": ([GOOD, HOTFIX, BAD, Undo(3), Undo(2)], {"a": 10, "b": 20}),

@@ -10,7 +10,6 @@ class Limit(Enum):
 
     SAME_VALUE = "can treat that value as if it still came from revision 10"
     SPARED_ENTRY = "the entry can end up with the wrong one of its earlier values"
-    REPEATED_DICT = "can leave the entry with its value from that dict"
     OVERTAKEN_ROLLBACK = "can then restore too much or too little"
 
 
@@ -22,8 +21,6 @@ def find_limit(ledger, revision, key, value):
         return Limit.SAME_VALUE
     if _was_spared(ledger, key) and _count_rollbacks(ledger, key) >= 2 and value in _past_values(ledger, key):
         return Limit.SPARED_ENTRY
-    if _count_rollbacks(ledger, key) >= 1 and value in _repeated_values(ledger, key):
-        return Limit.REPEATED_DICT
     if revision.is_rollback and _is_from_further_back(ledger, revision, key) and value == revision.before[key].value:
         return Limit.OVERTAKEN_ROLLBACK
     return None
@@ -61,17 +58,6 @@ def _count_rollbacks(ledger, key):
 
 def _past_values(ledger, key):
     return [UNSET, *(revision.after[key].value for revision in ledger.revisions.values())]
-
-
-def _repeated_values(ledger, key):
-    """Return the values that an entry got from pushes that repeated its dict."""
-    values = []
-    for revision in ledger.revisions.values():
-        origin = revision.after[key]
-        is_from_dict = origin.entry is not None and origin.entry.key != key
-        if is_from_dict and len(origin.revisions) > 1:
-            values.append(origin.value)
-    return values
 
 
 def _is_from_further_back(ledger, revision, key):

@@ -42,14 +42,6 @@ def test_undoing_a_rollback_can_overwrite_an_entry_that_a_later_rollback_removed
     assert Limit.OVERTAKEN_ROLLBACK in trial.judge_every_undo("ann")
 
 
-def test_an_entry_can_get_its_value_from_a_repeated_dict_that_was_rolled_back(trial):
-    trial.push("ann", {"quotas": {"a": 1}})
-    trial.push("ben", {"quotas": {"a": 1}})
-    trial.push("ann", {"quotas.a": 3})
-    trial.undo("ann", 1)
-    assert trial.judge_every_undo("ann") == {Limit.REPEATED_DICT}
-
-
 def test_each_limit_is_in_the_reference():
     page = (Path(__file__).parents[3] / "docs/reference/history.rst").read_text("utf-8")
     assert [limit for limit in Limit if limit.value not in " ".join(page.split())] == []
