@@ -26,6 +26,14 @@ HISTORIES = {
     "a dict after its hotfix": ([GOOD, BAD, HOTFIX, Undo(3), Undo(2)], {"a": 10, "b": 20}),
     "a hotfix after its dict": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3)], {"a": 10, "b": 20}),
     "a hotfix after its repeated dict": ([GOOD, BAD, BAD, HOTFIX, Undo(2), Undo(4)], {"a": 10, "b": 20}),
+    "a hotfix after a dict that had replaced another": (
+        [GOOD, BAD, {"quotas.a": 999}, BAD, HOTFIX, Undo(2), Undo(5)],
+        {"a": 10, "b": 20},
+    ),
+    "a repeated dict after its second hotfix": (
+        [GOOD, BAD, {"quotas.a": 999}, BAD, HOTFIX, Undo(5), Undo(2)],
+        {"a": 10, "b": 20},
+    ),
     "the first dict after both": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3), Undo(1)], {}),
     "a dict under a hotfix": ([GOOD, BAD, HOTFIX, Undo(2)], {"a": 5, "b": 20}),
     "an entry after a later dict": ([GOOD, HOTFIX, BAD, Undo(3), Undo(2)], {"a": 10, "b": 20}),
