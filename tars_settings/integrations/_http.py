@@ -1,5 +1,7 @@
 """How HTTP requests are counted, under both ASGI and WSGI."""
 
+from collections.abc import Iterable
+
 from tars_settings.live.work.subject import Unit, UnitOutcome
 from tars_settings.protocol.query import PROBES
 
@@ -14,6 +16,12 @@ PROBE_NAMES = {
 def subject_of(path: str) -> str:
     """Return the name under which a request for this path is counted: `probes` or `requests`."""
     return PROBES if path.rstrip("/").rpartition("/")[2] in PROBE_NAMES else REQUESTS
+
+
+def is_stream(status: int, headers: Iterable[tuple[str | bytes, object]]) -> bool:
+    """Return whether a response is a stream, which can still fail after its status has counted as a success."""
+    has_length = any(name.lower() in ("content-length", b"content-length") for name, _ in headers)
+    return status == 200 and not has_length
 
 
 def record_status(request: Unit, status: int) -> None:

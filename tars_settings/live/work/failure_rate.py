@@ -9,6 +9,7 @@ There is a problem in two cases:
 It clears a minute after the last such failure, once a success or a push has followed. Silence is no recovery.
 
 A unit that succeeds after its timeout is a failure, but ends a streak: the service is slow rather than down.
+A unit that fails after its success, such as a stream, counts towards the share but ends a streak too.
 """
 
 from tars_settings.live.work.shared_counts import WINDOW_S, Window
@@ -64,6 +65,13 @@ class FailureRate:
 
     def record_late_success(self) -> None:
         """End the streak, because the service is slow but not down. The unit's failure stays counted."""
+        self._window.streak = 0
+
+    def record_late_failure(self, now_s: float) -> None:
+        """Count the failure of a unit that is already in the totals, as a success."""
+        self.record(now_s, has_failed=True)
+        self._totals[self._window.slot] -= 1
+        # Healthy streams count no further success. So the few that break would otherwise look like failures in a row.
         self._window.streak = 0
 
     def record_push(self) -> None:

@@ -48,6 +48,8 @@ class RolloutCounts(ctypes.Structure):
         ("early_succeeded", ctypes.c_int64),
         ("early_failed", ctypes.c_int64),
     )
+    succeeded: int
+    early_succeeded: int
 
     def record(self, *, has_failed: bool, is_early: bool) -> None:
         """Count a success or a failure. Those that began while a callback was loading the values are kept apart."""
@@ -59,6 +61,15 @@ class RolloutCounts(ctypes.Structure):
             self.failed += 1
         else:
             self.succeeded += 1
+
+    def record_late_failure(self, *, is_early: bool) -> None:
+        """Count a failure in place of a success."""
+        self.record(has_failed=True, is_early=is_early)
+        # A race may have lost the success, and a negative count would make the worker's response invalid.
+        if is_early:
+            self.early_succeeded = max(0, self.early_succeeded - 1)
+        else:
+            self.succeeded = max(0, self.succeeded - 1)
 
 
 class SubjectCounts(ctypes.Structure):
