@@ -71,7 +71,9 @@ def _report(service: str, workers: Mapping[str, Sequence[Finding]], exit_code: i
     data["not_set"] = sorted({finding.key for _, finding in by_kind.get("not set", [])})
 
     has_passed = by_kind.keys().isdisjoint(_EXIT_CODES)
-    if has_passed and "old problem" in by_kind:
+    if has_passed and any(finding.has_failed for _, finding in by_kind.get("assumed", [])):
+        text.append(styled(f"This release fails here, so it is unknown whether it starts on {service}.", "warning"))
+    elif has_passed and "old problem" in by_kind:
         text.append(styled(f"This release adds no problem to {service}, but still rejects some values.", "warning"))
     elif has_passed:
         text.append(styled(f"This release accepts the values of {service}.", "good"))

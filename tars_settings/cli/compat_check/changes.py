@@ -8,7 +8,7 @@ from msgspec import UNSET
 
 from tars_settings.protocol.names import top_level_field
 from tars_settings.schema.model import OPEN_FORMAT, Schema, options_of, parse_schema
-from tars_settings.settings.fields import path_to
+from tars_settings.settings.fields import fields_of, path_to
 from tars_settings.settings.fingerprints.digests import FILES, fingerprints
 from tars_settings.settings.model import Settings
 from tars_settings.settings.schema_builder import encode_schema
@@ -60,6 +60,22 @@ class ReleaseChanges:
     def needs_files(self, key: str) -> bool:
         """Return whether the type of a setting requires a file or directory to exist."""
         return any(option.format in _PATH_FORMATS for option in options_of(self.schema.find(key)))
+
+    def has_code_for(self, key: str) -> bool:
+        """Return whether any of the application's validators belongs to a setting's top-level field, or mentions it."""
+        name = top_level_field(key)
+        return f"field:{name}" in self.code or any(name in fingerprint.reads for fingerprint in self.code.values())
+
+    def find_stricter(self) -> list[str]:
+        """Return the top-level settings that are new, newly required, or have a narrower type or other validators."""
+        found = []
+        for key in fields_of(self._model):
+            is_newly_required = key in self.schema.required and not self.was_required(key)
+            # Ignore defaults, which can differ between hosts even for the running release.
+            is_narrower = bool(self.schema.find(key)) and not self._compatible_definitions(key)
+            if is_newly_required or is_narrower or self.is_code_changed(f"field:{key}"):
+                found.append(key)
+        return found
 
     def is_validator_changed(self, name: str) -> bool:
         """Return whether a model validator, or a setting that it reads, is known to differ."""

@@ -35,6 +35,8 @@ UNKNOWN_SOURCE = "unknown"
 _REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", DEFAULTS_SOURCE)
 _HOST_ARGUMENTS = ("_env_file", "_secrets_dir", "_cli_")
 """The prefixes of the constructor arguments that would read this host's files or command line."""
+_HOST_ERRORS = ("value_error", "assertion_error", "path_", "parent_does_not_exist", "import_error", "zoneinfo_")
+"""The prefixes of pydantic's error types that can depend on the host."""
 _URLS = [f"{scheme}://user:placeholder@example.com/0" for scheme in ("https", "postgresql", "redis", "mysql", "amqp")]
 _PLACEHOLDERS: list[Any] = ["placeholder" * 4, 1, *_URLS, "user@example.com", [], {}]
 
@@ -56,6 +58,8 @@ class DryRun(NamedTuple):
     skipped: Mapping[str, str]
     """The top-level fields that were exempted from validation, each with its error."""
     local: LocalValues
+    with_all_pushes: Attempt[Settings]
+    """The first validation. The final one lacks the rejected pushes, which are all if a validator always fails here."""
 
 
 class _Resolver(Resolver[Settings]):
@@ -73,7 +77,7 @@ class _Substitutes:
     """What stands in for the values that cannot be reproduced on this host: placeholders, and exempted fields."""
 
     def __init__(
-        self, model: type[Settings], keyed: Sequence[tuple[str, LocalInput]], may_skip: Callable[[str], bool]
+        self, model: type[Settings], keyed: Sequence[tuple[str, LocalInput]], may_skip: Callable[[str, bool], bool]
     ) -> None:
         self._model = model
         self._may_skip = may_skip
@@ -103,6 +107,7 @@ class _Substitutes:
         Return whether anything changed, so that another attempt is worthwhile.
         """
         last_problems = {problem.key: problem for problem in attempt.problems if problem.key}
+        host_errors = {it.key for it in attempt.problems if it.id and it.id[0].startswith(_HOST_ERRORS)}
         has_changed = False
         for key, problem in last_problems.items():
             name = top_level_field(key)
@@ -113,7 +118,7 @@ class _Substitutes:
                 has_changed = True
             elif name in self.exempted_errors:
                 continue
-            elif withheld or (not problem.is_missing and self._may_skip(key)):
+            elif withheld or (not problem.is_missing and self._may_skip(key, key in host_errors)):
                 self.exempted_values[name] = _unvalidated(self._model, name, attempt.input.values)
                 self.exempted_errors[name] = problem.message
                 has_changed = True
@@ -139,12 +144,13 @@ def dry_run(
     release: Release,
     inputs: Sequence[LocalInput],
     assignments: Sequence[Assignment],
-    may_skip: Callable[[str], bool],
+    may_skip: Callable[[str, bool], bool],
 ) -> DryRun:
     """Validate a class with a worker's local values and the fleet's, and with nothing from this host's environment.
 
     A setting that fails validation gets its next placeholder. It is exempted if none is left, or if its value is known
-    and *may_skip* returns True for its key. Raises whatever the sources of the class raise.
+    and *may_skip* returns True, given its key and whether it has one of the `_HOST_ERRORS`. Raises whatever the sources
+    of the class raise.
     """
     model = release.model
     keyed = keys_set_by(model, inputs)
@@ -161,7 +167,7 @@ def dry_run(
             needs_retry = substitutes.work_around(attempt)
             if not needs_retry:
                 snapshot, chosen = select(model, resolver, assignments)
-                return DryRun(snapshot=snapshot, attempt=chosen, skipped=substitutes.exempted_errors, local=local)
+                return DryRun(snapshot, chosen, substitutes.exempted_errors, local, with_all_pushes=attempt)
 
 
 def _placeholders(model: type[Settings], key: str) -> list[Any]:
