@@ -8,12 +8,12 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException
-from itertools import count
+from itertools import chain, count
 from pathlib import Path
 
 from celery import Celery
 
-from tars_settings import Fleet, RolloutResult
+from tars_settings import Fleet, RolloutResult, Tally
 from tests.docs.reader import DOCS, read_blocks
 from tests.support.port_ranges import free_port
 from tests.support.waiting import wait_until
@@ -188,11 +188,15 @@ class Server:
 
     def count_work(self) -> int:
         """Return how much work the pools have finished under a rollout. A task ends some time after it is served."""
-        totals = {}
+        return sum(tally.total for tally in self.read_tallies())
+
+    def read_tallies(self) -> list[Tally]:
+        """Return what each pool has counted under a rollout. Its processes all report the same counts."""
+        by_pool = {}
         for answer in self.operator.ask(self.operator.workers(self.service)).values():
             for work in answer.work:
-                totals[work.pool, work.subject] = sum(tally.total for tally in work.rollouts.values())
-        return sum(totals.values())
+                by_pool[work.pool, work.subject] = work.rollouts.values()
+        return list(chain.from_iterable(by_pool.values()))
 
     def roll_out(self, bake_s: float, *, bake_until: Callable[[], bool] = lambda: True) -> RolloutResult:
         """Roll out the values under load. On a slow machine, the end of the bake time waits for *bake_until*."""

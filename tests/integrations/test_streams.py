@@ -1,0 +1,239 @@
+"""Responses that fail after their status: which of them count as failures, and that the server gets each unchanged."""
+
+import asyncio
+import runpy
+from contextlib import suppress
+from io import BytesIO
+from types import SimpleNamespace
+from wsgiref.util import FileWrapper
+
+import gevent
+import pytest
+from fastapi import FastAPI
+from fastapi.responses import StreamingResponse
+from fastapi.testclient import TestClient
+
+from tars_settings import Settings, Tally
+from tars_settings.integrations import asgi, wsgi
+from tests.docs.reader import DOCS, read_blocks
+from tests.support.rollouts import abandon_rollout
+
+
+class Api(Settings, service="api"):
+    rate: int = 1
+
+
+@pytest.fixture
+def canary(tars_fleet):
+    live = tars_fleet.join(Api, groups=["canary"])
+    abandon_rollout(tars_fleet, "api", {"rate": 2}, ["canary"])
+    return live
+
+
+def read_tally(fleet, subject="requests"):
+    (answer,) = fleet.ask(fleet.workers()).values()
+    (work,) = [work for work in answer.work if work.subject == subject]
+    (tally,) = work.rollouts.values()
+    return tally
+
+
+def open_wsgi_stream(live, error):
+    """Start a stream that will raise after its first chunk, and return a function that reads it."""
+
+    def chunks():
+        yield b"first"
+        raise error
+
+    def app(_, respond):
+        respond("200 OK", [])
+        return chunks()
+
+    body = wsgi.SettingsMiddleware(app, live)({}, lambda *_: None)
+
+    def read():
+        with pytest.raises(type(error)):
+            list(body)
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (KeyError(), Tally(failed=1)),
+        (SystemExit(), Tally(failed=1)),
+        (gevent.Timeout(), Tally(failed=1)),
+        (KeyboardInterrupt(), Tally(succeeded=1)),
+        (gevent.GreenletExit(), Tally(succeeded=1)),
+    ],
+)
+def test_a_wsgi_stream_is_a_success_until_it_fails(tars_fleet, canary, error, expected):
+    read = open_wsgi_stream(canary, error)
+    assert read_tally(tars_fleet) == Tally(succeeded=1)
+    read()
+    assert read_tally(tars_fleet) == expected
+
+
+@pytest.mark.parametrize(("stream_count", "expected"), [(15, 1), (200, 0)])
+def test_broken_streams_are_a_problem_only_by_their_share(tars_fleet, wait, stream_count, expected):
+    live = tars_fleet.join(Api)
+    streams = [open_wsgi_stream(live, KeyError()) for _ in range(stream_count)]
+    for read in streams[:15]:
+        read()
+        problems = wait(1)
+    assert len(problems) == expected
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "server_errors", "expected"),
+    [
+        pytest.param(200, [], {}, Tally(failed=1), id="broken stream"),
+        pytest.param(200, [(b"Content-Length", b"5")], {}, Tally(succeeded=1), id="background task"),
+        pytest.param(204, [], {}, Tally(succeeded=1), id="background task without a body"),
+        pytest.param(204, [], {"http.response.start": RuntimeError}, Tally(failed=1), id="refused header"),
+        pytest.param(413, [], {"http.response.start": RuntimeError}, Tally(succeeded=1), id="limit on uploads"),
+        pytest.param(200, [], {"http.response.start": OSError}, Tally(succeeded=1), id="client has left"),
+        pytest.param(200, [], {"http.response.body": RuntimeError}, Tally(succeeded=1), id="client leaves later"),
+    ],
+)
+def test_an_exception_after_the_status_fails_only_a_stream_or_a_refused_response(
+    tars_fleet, canary, status, headers, server_errors, expected
+):
+    async def app(_scope, _receive, send):
+        await send({"type": "http.response.start", "status": status, "headers": headers})
+        await send({"type": "http.response.body", "body": b"hello"})
+        raise KeyError
+
+    async def send(message):
+        if error := server_errors.get(message["type"]):
+            raise error
+
+    with suppress(KeyError, RuntimeError, OSError):
+        asyncio.run(asgi.SettingsMiddleware(app, canary)({"type": "http"}, None, send))
+    assert read_tally(tars_fleet) == expected
+
+
+def test_an_asgi_stream_that_raises_after_its_client_has_left_is_a_success(tars_fleet, canary):
+    async def app(_scope, receive, send):
+        await send({"type": "http.response.start", "status": 200})
+        assert read_tally(tars_fleet) == Tally(succeeded=1), "an idle stream is evidence too"
+        await receive()
+        raise KeyError
+
+    async def receive():
+        return {"type": "http.disconnect"}
+
+    with pytest.raises(KeyError):
+        asyncio.run(asgi.SettingsMiddleware(app, canary)({"type": "http"}, receive, asyncio.Queue().put))
+    assert read_tally(tars_fleet) == Tally(succeeded=1)
+
+
+def test_a_stream_fails_although_an_inner_middleware_has_completed_it(tars_fleet, canary):
+    async def reply():
+        yield "hello"
+        raise KeyError
+
+    async def pass_on(request, call_next):
+        return await call_next(request)
+
+    app = FastAPI()
+    app.get("/")(lambda: StreamingResponse(reply()))
+    app.middleware("http")(pass_on)
+    app.add_middleware(asgi.SettingsMiddleware, live=canary)
+    with pytest.raises(KeyError):
+        TestClient(app).get("/")
+    assert read_tally(tars_fleet) == Tally(failed=1)
+
+
+@pytest.mark.parametrize("has_sent_status", [False, True])
+def test_a_wsgi_application_that_is_a_generator_can_fail(tars_fleet, canary, has_sent_status):
+    def app(_, respond):
+        if has_sent_status:
+            respond("200 OK", [])
+            yield b"first"
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        list(wsgi.SettingsMiddleware(app, canary)({}, lambda *_: None))
+    assert read_tally(tars_fleet) == Tally(failed=1)
+
+
+def test_a_wsgi_request_fails_if_the_server_refuses_a_header(tars_fleet, canary):
+    def refuse(*_):
+        raise ValueError
+
+    with pytest.raises(ValueError):  # noqa: PT011
+        wsgi.SettingsMiddleware(lambda _, respond: respond("200 OK", [("X-Model", "a\n")]), canary)({}, refuse)
+    assert read_tally(tars_fleet) == Tally(failed=1)
+
+
+@pytest.mark.parametrize(("error", "expected"), [(gevent.Timeout, Tally(failed=1)), (gevent.GreenletExit, Tally())])
+def test_a_timeout_of_gevent_fails_a_request_but_recycling_does_not(tars_fleet, canary, error, expected):
+    def app(*_):
+        raise error
+
+    with pytest.raises(error):
+        wsgi.SettingsMiddleware(app, canary)({}, None)
+    assert read_tally(tars_fleet) == expected
+
+
+class Response(SimpleNamespace):
+    """A body with attributes, like Django's responses."""
+
+    def __iter__(self):
+        return iter([b"hello"])
+
+
+def pass_through(live, body, headers=()):
+    def app(_, respond):
+        respond("200 OK", list(headers))
+        return body
+
+    return wsgi.SettingsMiddleware(app, live)({"wsgi.file_wrapper": FileWrapper}, lambda *_: None)
+
+
+@pytest.mark.parametrize(
+    ("body", "headers"),
+    [
+        pytest.param([b"hello"], [], id="list"),
+        pytest.param(FileWrapper(BytesIO()), [], id="wrapped file"),
+        pytest.param(BytesIO(), [], id="file"),
+        pytest.param(Response(streaming=False), [], id="Django's response"),
+        pytest.param(Response(), [("Content-Length", "5")], id="known length"),
+    ],
+)
+def test_only_a_stream_is_wrapped(canary, body, headers):
+    assert pass_through(canary, body, headers) is body
+
+
+def test_a_wrapped_stream_keeps_its_chunks_and_attributes_and_is_closed_once(canary):
+    closed = []
+    stream = pass_through(canary, Response(status_code=200, close=lambda: closed.append(True)))
+    assert (list(stream), stream.status_code, closed) == ([b"hello"], 200, [])
+    stream.close()
+    assert closed == [True]
+
+
+@pytest.mark.parametrize(
+    ("ending", "expected"),
+    [("complete", Tally(succeeded=1)), ("error event", Tally(failed=1)), ("client leaves", Tally(cancelled=1))],
+)
+def test_the_guides_stream_counts_its_error_event(tars_fleet, canary, tmp_path, ending, expected):
+    (block,) = [block for block in read_blocks(DOCS / "change/rollouts.rst") if block.caption == "events.py"]
+    (tmp_path / "events.py").write_text(block.text)
+    stream_reply = runpy.run_path(str(tmp_path / "events.py"))["stream_reply"]
+
+    async def words():
+        yield "hello"
+        if ending == "error event":
+            raise ConnectionError
+
+    async def read():
+        stream = stream_reply(canary, words())
+        assert await anext(stream) == "data: hello\n\n"
+        if ending == "client leaves":
+            await stream.aclose()
+        return [event async for event in stream]
+
+    assert len(asyncio.run(read())) == (ending == "error event")
+    assert read_tally(tars_fleet, "replies") == expected
