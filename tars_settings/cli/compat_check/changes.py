@@ -5,10 +5,12 @@ from itertools import product
 from typing import Any
 
 from msgspec import UNSET
+from pydantic import AfterValidator, BeforeValidator, PlainValidator, WrapValidator
 
-from tars_settings.protocol.names import top_level_field
+from tars_settings.protocol.names import keys_above, top_level_field
 from tars_settings.schema.model import OPEN_FORMAT, Schema, options_of, parse_schema
-from tars_settings.settings.fields import fields_of, path_to
+from tars_settings.settings.annotations import all_types_in
+from tars_settings.settings.fields import ModelField, fields_of, fields_of_types, path_to
 from tars_settings.settings.fingerprints.digests import FILES, fingerprints
 from tars_settings.settings.model import Settings
 from tars_settings.settings.schema_builder import encode_schema
@@ -16,6 +18,7 @@ from tars_settings.settings.schema_builder import encode_schema
 _LOWER_BOUNDS = ("minimum", "exclusive_minimum", "min_length", "min_items")
 _UPPER_BOUNDS = ("maximum", "exclusive_maximum", "max_length", "max_items")
 _PATH_FORMATS = ("file-path", "directory-path")
+_VALIDATORS = (AfterValidator, BeforeValidator, PlainValidator, WrapValidator)
 
 
 class ReleaseChanges:
@@ -62,9 +65,13 @@ class ReleaseChanges:
         return any(option.format in _PATH_FORMATS for option in options_of(self.schema.find(key)))
 
     def has_code_for(self, key: str) -> bool:
-        """Return whether any of the application's validators belongs to a setting's top-level field, or mentions it."""
+        """Return whether a validator that the application has added belongs to a setting's top-level field, or mentions it."""
         name = top_level_field(key)
-        return f"field:{name}" in self.code or any(name in fingerprint.reads for fingerprint in self.code.values())
+        if f"field:{name}" in self.code or any(name in fingerprint.reads for fingerprint in self.code.values()):
+            return True
+        # A validator has no fingerprint if it is an object, or a library's function such as `os.path.expandvars`.
+        field = fields_of(self._model).get(name)
+        return field is not None and _is_annotated_with_validator(field)
 
     def find_stricter(self) -> list[str]:
         """Return the top-level settings that are new, newly required, or have a narrower type or other validators."""
@@ -136,6 +143,13 @@ class ReleaseChanges:
         owners = self.before(parent) if parent else self._running
         return any(name in option.required for option in options_of(owners))
 
+    def was_local_only(self, key: str) -> bool:
+        """Return whether the running class never accepts a setting from the fleet."""
+        definitions: list[Schema] = []
+        for enclosing in keys_above(key):
+            definitions += self.before(enclosing)
+        return any(definition.local for definition in definitions)
+
     def _compatible_definitions(self, key: str) -> list[tuple[Schema, Schema]]:
         """Return the pairs of a setting's new and running definitions where the new one allows every old value."""
         pairs = product(self.schema.find(key), self.before(key))
@@ -188,6 +202,16 @@ class ReleaseChanges:
             return False
         info = path[-1].info
         return info is None or info.default_factory is None
+
+
+def _is_annotated_with_validator(field: ModelField) -> bool:
+    """Return whether a field's type has a validator in an `Annotated`, at any depth."""
+    parts = list(all_types_in(field.annotation))
+    # pydantic moves the contents of a field's outermost `Annotated` to its metadata.
+    for inner in (field, *fields_of_types(parts)):
+        if inner.info:
+            parts += inner.info.metadata
+    return any(isinstance(part, _VALIDATORS) for part in parts)
 
 
 def _is_same_default(new: Any, old: Any) -> bool:

@@ -35,8 +35,17 @@ UNKNOWN_SOURCE = "unknown"
 _REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", DEFAULTS_SOURCE)
 _HOST_ARGUMENTS = ("_env_file", "_secrets_dir", "_cli_")
 """The prefixes of the constructor arguments that would read this host's files or command line."""
-_HOST_ERRORS = ("value_error", "assertion_error", "path_", "parent_does_not_exist", "import_error", "zoneinfo_")
-"""The prefixes of pydantic's error types that can depend on the host."""
+_HOST_ERRORS = (
+    "value_error",
+    "assertion_error",
+    "path_",
+    "parent_does_not_exist",
+    "import_error",
+    "zoneinfo_",
+    "date_future",
+    "datetime_future",
+)
+"""The prefixes of pydantic's error types that can depend on the host's files, modules or clock."""
 _URLS = [f"{scheme}://user:placeholder@example.com/0" for scheme in ("https", "postgresql", "redis", "mysql", "amqp")]
 _PLACEHOLDERS: list[Any] = ["placeholder" * 4, 1, *_URLS, "user@example.com", [], {}]
 
@@ -59,7 +68,7 @@ class DryRun(NamedTuple):
     """The top-level fields that were exempted from validation, each with its error."""
     local: LocalValues
     with_all_pushes: Attempt[Settings]
-    """The first validation. The final one lacks the rejected pushes, which are all if a validator always fails here."""
+    """The validation before any push is rejected. If a model validator always fails here, *attempt* has no pushes."""
 
 
 class _Resolver(Resolver[Settings]):
@@ -107,7 +116,12 @@ class _Substitutes:
         Return whether anything changed, so that another attempt is worthwhile.
         """
         last_problems = {problem.key: problem for problem in attempt.problems if problem.key}
-        host_errors = {it.key for it in attempt.problems if it.id and it.id[0].startswith(_HOST_ERRORS)}
+        keys_with_host_error = set()
+        for problem in attempt.problems:
+            if problem.id:
+                error_type, _ = problem.id
+                if error_type.startswith(_HOST_ERRORS):
+                    keys_with_host_error.add(problem.key)
         has_changed = False
         for key, problem in last_problems.items():
             name = top_level_field(key)
@@ -118,7 +132,7 @@ class _Substitutes:
                 has_changed = True
             elif name in self.exempted_errors:
                 continue
-            elif withheld or (not problem.is_missing and self._may_skip(key, key in host_errors)):
+            elif withheld or (not problem.is_missing and self._may_skip(key, key in keys_with_host_error)):
                 self.exempted_values[name] = _unvalidated(self._model, name, attempt.input.values)
                 self.exempted_errors[name] = problem.message
                 has_changed = True
