@@ -65,7 +65,7 @@ class ReleaseChanges:
         return any(option.format in _PATH_FORMATS for option in options_of(self.schema.find(key)))
 
     def has_code_for(self, key: str) -> bool:
-        """Return whether a validator that the application has added belongs to a setting's top-level field, or mentions it."""
+        """Return whether a validator from the application belongs to a setting's top-level field, or mentions it."""
         name = top_level_field(key)
         if f"field:{name}" in self.code or any(name in fingerprint.reads for fingerprint in self.code.values()):
             return True

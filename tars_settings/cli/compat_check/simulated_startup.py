@@ -35,17 +35,8 @@ UNKNOWN_SOURCE = "unknown"
 _REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", DEFAULTS_SOURCE)
 _HOST_ARGUMENTS = ("_env_file", "_secrets_dir", "_cli_")
 """The prefixes of the constructor arguments that would read this host's files or command line."""
-_HOST_ERRORS = (
-    "value_error",
-    "assertion_error",
-    "path_",
-    "parent_does_not_exist",
-    "import_error",
-    "zoneinfo_",
-    "date_future",
-    "datetime_future",
-)
-"""The prefixes of pydantic's error types that can depend on the host's files, modules or clock."""
+_HOST_ERRORS = ("value_error", "assertion_error", "path_", "parent_does_not_exist", "import_error", "zoneinfo_")
+"""The prefixes of pydantic's error types that can depend on the host."""
 _URLS = [f"{scheme}://user:placeholder@example.com/0" for scheme in ("https", "postgresql", "redis", "mysql", "amqp")]
 _PLACEHOLDERS: list[Any] = ["placeholder" * 4, 1, *_URLS, "user@example.com", [], {}]
 

@@ -12,10 +12,13 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import Fleet, join
-from tars_settings.cli.compat_check.evidence import collect_evidence
+from tars_settings.cli.compat_check.changes import ReleaseChanges
+from tars_settings.cli.compat_check.evidence import Evidence, collect_evidence
 from tars_settings.cli.compat_check.simulated_startup import Release
 from tars_settings.cli.compat_check.verdict import judge
+from tars_settings.protocol.query import LocalInput
 from tars_settings.settings.fields import variable_keys
+from tars_settings.settings.provenance import ENVIRONMENT
 from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_until
 
@@ -193,10 +196,16 @@ def test_an_override_of_a_key_that_the_worker_does_not_read_is_no_loss(service: 
 def test_a_push_that_is_overridden_today_is_not_lost(service: Service) -> None:
     (service.host / ".env").write_text("APP_REGION=us\nNEW_REGION=us\nCOLOUR=red\n")
     body = "    region: str = ''\n    threads: int = 1"
-    arguments = {"threads": 2, "shape": "round"}
+    arguments: dict[str, Any] = {"threads": 2, "shape": "round"}
     service.start(body, ALLOW_EXTRA, arguments, APP_RATE="2")
     service.push("rate=5", "region=eu", "threads=5", "colour=blue", "shape=square")
     assert service.check(**arguments) == set()
+
+
+def test_an_overridden_value_in_a_push_that_the_worker_rejects_is_not_lost(service: Service) -> None:
+    service.start(HARMLESS_RULE, APP_RATE="2")
+    service.push("rate=5", "retries=0", exit_code=1)
+    assert service.check() == set()
 
 
 def test_a_variable_that_the_worker_has_under_both_prefixes_loses_no_push(service: Service) -> None:
@@ -242,6 +251,26 @@ def test_the_running_release_passes_if_a_model_validator_expands_a_variable(serv
 def test_the_running_release_passes_with_a_default_from_the_host_and_a_failing_validator(service: Service) -> None:
     service.start("    home: str = str(Path.cwd())" + READS_FILE + HARMLESS_RULE)
     assert service.check() == set()
+
+
+def test_the_running_release_passes_if_a_date_has_passed_since_the_worker_started(service: Service) -> None:
+    model = service.load(HEAD + "    expires: FutureDate")
+    evidence = Evidence(
+        schemas=[ReleaseChanges(model, running=[]).schema],
+        assignments=[],
+        refused=[],
+        inputs=[LocalInput(ENVIRONMENT, "expires", "APP_EXPIRES", "2000-01-01")],
+        has_all_keys=True,
+        from_fleet=frozenset(),
+        obstacle="",
+    )
+    assert [(it.kind, it.has_failed) for it in judge([Release(model)], evidence)] == [("assumed", True)]
+
+
+def test_the_running_release_passes_if_an_override_keeps_an_invalid_push_from_the_worker(service: Service) -> None:
+    service.start(edit=(RATE, "rate: int = Field(1, le=9)"), arguments={"_env_prefix": "OWN_"}, OWN_RATE="2")
+    service.push("rate=50")
+    assert service.check(_env_prefix="OWN_") == set()
 
 
 def test_the_running_release_passes_if_an_argument_is_invalid_only_on_this_host(service: Service) -> None:
