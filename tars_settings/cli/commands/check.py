@@ -72,7 +72,8 @@ def _report(service: str, workers: Mapping[str, Sequence[Finding]], exit_code: i
 
     has_passed = by_kind.keys().isdisjoint(_EXIT_CODES)
     if has_passed and any(finding.has_failed for _, finding in by_kind.get("assumed", [])):
-        text.append(styled(f"This release fails here, so it is unknown whether it starts on {service}.", "warning"))
+        summary = f"Validation fails on this host, so it is unknown whether this release starts on {service}."
+        text.append(styled(summary, "warning"))
     elif has_passed and "old problem" in by_kind:
         text.append(styled(f"This release adds no problem to {service}, but still rejects some values.", "warning"))
     elif has_passed:

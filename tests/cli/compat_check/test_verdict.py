@@ -302,7 +302,7 @@ def test_the_last_line_does_not_say_accepts_after_a_failure(service: Service, an
     service.start(body)
     Path("app.py").write_text(HEAD + body)
     last_line = ann.type("check", "app:App").splitlines()[-1]
-    assert last_line == "This release fails here, so it is unknown whether it starts on app."
+    assert last_line == "Validation fails on this host, so it is unknown whether this release starts on app."
 
 
 SECTION = """
