@@ -11,6 +11,7 @@ class Limit(Enum):
     """Each value is quoted from the limit's line in docs/reference/apply.rst."""
 
     REMOVED_CHOICE = "A class attribute, or a constant that is imported from another module"
+    CHANGED_DEFAULT = "If a validator that looks unchanged fails in CI"
     URL_SCHEME = "also misses a change of the URL schemes that its type allows"
     UNSEEN_VARIABLE = "it assumes that the worker's environment sets none of the release's new settings"
     EXCEPTION_IN_CI = "can exit with 1 for the running release if a field's validator or default factory raises"
@@ -23,6 +24,8 @@ def find_limit_for_pass(service: Service, release: AppClass, report: Report) -> 
         is_unknown = service.is_local(setting.role) and not service.has_writer_key
         if _loses_choice(service, release, setting) and (is_unknown or _lists_failure(report, setting)):
             return Limit.REMOVED_CHOICE
+        if _gets_other_default(service, setting) and report.has_note("not_checked", "an unchanged model validator"):
+            return Limit.CHANGED_DEFAULT
         if setting.annotation == "RedisDsn" and is_unknown:
             return Limit.URL_SCHEME
         if _is_new_and_set(service, release, setting) and not service.has_writer_key:
@@ -51,6 +54,13 @@ def _loses_choice(service: Service, release: AppClass, setting: Setting) -> bool
 
 def _lists_failure(report: Report, setting: Setting) -> bool:
     return report.has_note("not_checked", f"{setting.key}, which is unchanged but fails")
+
+
+def _gets_other_default(service: Service, setting: Setting) -> bool:
+    """Return whether the worker uses a setting's default, and the release has another one."""
+    if setting.role in service.in_use or not setting.default:
+        return False
+    return any(old.role == setting.role and old.default != setting.default for old in service.running.settings)
 
 
 def _is_new_and_set(service: Service, release: AppClass, setting: Setting) -> bool:

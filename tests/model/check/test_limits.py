@@ -36,6 +36,15 @@ def test_a_choice_that_is_removed_from_a_class_attribute_passes(tmp_path):
     assert explain_pass(service, release, tmp_path) is Limit.REMOVED_CHOICE
 
 
+def test_an_invalid_default_passes_if_its_exception_is_blamed_on_a_model_validator(tmp_path):
+    certificate = Setting("certificate", "str", '""', condition=FILE_HAS_TEXT)
+    rule = Rule("has_some_rate", "after", "self.{rate} > 0", ("rate",))
+    service = make_service(Setting("rate", "int", "1"), "variable", rule)
+    service.running = service.running.with_setting(certificate)
+    release = service.running.with_change(certificate, default='"missing.pem"')
+    assert explain_pass(service, release, tmp_path) is Limit.CHANGED_DEFAULT
+
+
 def test_another_scheme_for_an_unknown_url_passes(tmp_path):
     endpoint = Setting("endpoint", "AnyUrl")
     service = replace(make_service(endpoint, "variable"), has_writer_key=False)
