@@ -11,7 +11,7 @@ class Limit(Enum):
     """Each value is quoted from the limit's line in docs/reference/apply.rst."""
 
     REMOVED_CHOICE = "A class attribute, or a constant that is imported from another module"
-    CHANGED_DEFAULT = "If a validator that looks unchanged fails in CI"
+    CHANGED_DEFAULT = "can exit with 0 even if a changed default has caused that failure"
     URL_SCHEME = "also misses a change of the URL schemes that its type allows"
     UNSEEN_VARIABLE = "it assumes that the worker's environment sets none of the release's new settings"
     EXCEPTION_IN_CI = "can exit with 1 for the running release if a field's validator or default factory raises"
