@@ -15,14 +15,18 @@ from tars_settings.config import (
     PREFIX,
     CompleteConfig,
     FleetConfig,
+    parse_key,
     read_dotenv_files,
     resolve_config,
 )
 from tars_settings.errors import ConfigurationError, StorageError
 from tars_settings.fleet.credentials.credentials import save_operator_config
 from tars_settings.protocol.crypto import FleetKey, Signer
+from tars_settings.protocol.names import ALL
 from tars_settings.protocol.problems import KEY_ROTATED
 from tars_settings.protocol.trust import Trust
+
+UNSET_WORKER_VARIABLES = "If your environment has a worker's variables, unset them"
 
 
 class _FileKeys(NamedTuple):
@@ -57,16 +61,39 @@ class SavedKeys:
             raise ConfigurationError(KEY_ROTATED)
         return config
 
+    def require_safe_to_save(self, fleet_key: FleetKey) -> None:
+        """Raise ConfigurationError if a per-service key would replace the fleet-wide key, maybe its last copy."""
+        file = Path(self._config.state_dir, ENVIRONMENT_FILE)
+        if fleet_key.service != ALL and _has_fleet_wide_key(file):
+            raise ConfigurationError(
+                f"{PREFIX}FLEET_KEY is for one service, and would replace the fleet-wide key in {file}",
+                UNSET_WORKER_VARIABLES,
+                separator=". ",
+            )
+
     def save(self, *, fleet_key: FleetKey | None = None, writer_key: Signer | None = None) -> None:
-        """Save a new fleet key or writer key, and keep the latest value of the other key. Raises StorageError."""
+        """Save a new fleet key or writer key, and keep the latest value of the other key.
+
+        Raises StorageError, or the ConfigurationError of `require_safe_to_save`.
+        """
         with self._lock:
             latest = self.latest()
             config = replace(
                 latest, fleet_key=fleet_key or latest.fleet_key, writer_key=writer_key or latest.writer_key
             )
+            self.require_safe_to_save(config.fleet_key)
             save_operator_config(config)
             self._config = config
             self._seen = _FileKeys(config.fleet_key, config.writer_key)
+
+
+def _has_fleet_wide_key(file: Path) -> bool:
+    """Return whether a dotenv file has the fleet-wide key of any fleet, whatever else is wrong with its variables."""
+    try:
+        key = parse_key("FLEET_KEY", read_dotenv_files([file]).get(PREFIX + "FLEET_KEY"), FleetKey.parse)
+    except (ConfigurationError, StorageError):
+        return False
+    return key is not None and key.service == ALL
 
 
 def _read_keys(config: FleetConfig) -> _FileKeys | None:
