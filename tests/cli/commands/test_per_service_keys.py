@@ -43,7 +43,7 @@ def list_grants(person: Person) -> dict[str, list[str]]:
 
 
 def read_files(person: Person) -> dict[str, bytes]:
-    return {name: (person.state_dir / name).read_bytes() for name in ("operator.env", "root.key")}
+    return {file.name: file.read_bytes() for file in person.state_dir.iterdir() if file.suffix in (".env", ".key")}
 
 
 @pytest.mark.parametrize("grant", ["*", "tts-worker", "tts-worker.voice"])
@@ -60,7 +60,9 @@ def test_grants_can_be_repeated_and_widened_and_the_services_own_operator_remove
     kitchen = join("kitchen")
     add("ben", "stt-worker").type("push", "stt-worker", "silence_s=5")
     shell.type("keys", "add", "cy", public_key(add("cy")))
-    shell.type("keys", "add", "di", public_key(add("di", "tts-worker")), "tts-worker", "stt-worker")
+    key = public_key(add("di", "tts-worker"))
+    for grants in (["tts-worker", "stt-worker"], ["*"]):
+        shell.type("keys", "add", "di", key, *grants)
     shell.type("keys", "remove", "ben")
     ann.type("push", "stt-worker", "log_level=DEBUG")
     assert list_grants(ann).keys() == {"operator", "cy", "di"}
@@ -96,7 +98,7 @@ def test_no_command_replaces_the_fleet_wide_key(ann: Person, shell: Person, comm
     before = read_files(ann)
     assert "unset them" in shell.type("keys", *command.split(), exit_code=3)
     assert read_files(ann) == before
-    ann.type("keys", *command.split())  # The advice works, and the root key is still the fleet's.
+    ann.type("keys", *command.split())
 
 
 def test_a_host_that_has_only_a_per_service_key_can_create_a_writer_key(ann: Person, tmp_path: Path) -> None:
