@@ -35,6 +35,17 @@ def test_a_push_that_shares_its_epoch_is_repeated_with_the_later_values_below_it
     assert takeover.complete_since == 6
 
 
+def test_a_repeated_push_stays_before_a_later_temporary_override_of_its_dict() -> None:
+    takeover = takeover_of(
+        journals_of(LEAVER, Delta(1, 0, values={"a.x": 5})),
+        journals_of(COLLEAGUE, Delta(1, 0, values={"b": 1}), Delta(2, 7, values={"a": {"x": 0}}, for_s=600)),
+    )
+    assert [(delta.epoch, delta.values, delta.at, delta.for_s) for delta in takeover.deltas.values()] == [
+        (3, {"a.x": 5}, 0, 0),
+        (4, {"a": {"x": 0}}, 7, 600),
+    ]
+
+
 def test_a_tombstone_and_its_value_are_not_copied_once_their_dict_is_replaced() -> None:
     own = journals_of(LEAVER, Delta(1, 0, values={"a.x": 1, "b": 1}), Delta(2, 0, removed=("a.x",)))
     for for_s, keys, since in ((0, [("b",)], 3), (60, [("a.x", "b"), ("a.x",)], 0)):
