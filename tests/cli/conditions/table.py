@@ -173,13 +173,16 @@ ROWS = [
         changes=DEFAULT_RATE | {"tts": {"voice": "amy"}},
         operators=WITHOUT_BEN,
     ),
-    Row("keys rotate root", NEEDS_ROOT_KEY | NEEDS_FLEET_WIDE_KEY),
+    Row(
+        "keys rotate root",
+        NEEDS_ROOT_KEY | {Condition.SERVICE_KEY: Refusal(3, "would replace the fleet-wide key")},
+    ),
     Row("keys rotate read", dict.fromkeys(WITHOUT_ROOT_KEY, OTHER_OPERATORS) | NEEDS_FLEET_WIDE_KEY),
     Row(
         "keys rotate read --finish",
         # Only the host that has begun a rotation can finish it.
         dict.fromkeys(WITHOUT_ROOT_KEY, Refusal(1, "there is no new key yet"))
-        | {Condition.SERVICE_KEY: Refusal(3, "TARS_SETTINGS_FLEET_KEY")},
+        | {Condition.SERVICE_KEY: Refusal(3, "this needs the fleet-wide key")},
         is_rotating=True,
     ),
 ]
