@@ -96,3 +96,9 @@ def test_a_forced_mask_is_no_drift_and_a_rollback_restores_it(ann: Person, live:
     ann.type("push", "app", "db.host=plain")
     ann.type("rollback", "app")
     assert live.current.db.host == MASK
+
+
+def test_a_list_with_a_forced_mask_can_be_changed(tars_fleet: InMemoryFleet, live: Live[Nested]) -> None:
+    tars_fleet.push("app", {"options": [MASK]}, force=True)
+    tars_fleet.push("app", {"options": [MASK, "more"]})
+    assert live.current.options == [MASK, "more"]

@@ -74,13 +74,28 @@ def test_an_abort_is_still_late_after_another_operator_has_ended_the_leftover_st
         tars_fleet.roll_back("api@canary")
 
 
-def test_a_late_abort_prints_no_rollback_of_a_value_that_has_been_replaced(tars_fleet, ann, rates):
+@pytest.mark.parametrize("roll_out", [complete, promote])
+@pytest.mark.parametrize("command", [["rollback", "api", 1], ["unset", "api", "rate"]], ids=["undone", "replaced"])
+def test_the_groups_can_be_rolled_back_once_the_service_has_lost_the_value(tars_fleet, ann, rates, roll_out, command):
+    roll_out(tars_fleet)
+    ann.type(*command)
+    for group in GROUPS:
+        assert TOO_LATE not in ann.type("rollback", f"api@{group}")
+    assert rates() == [1, 1, 1]
+
+
+def test_an_abort_is_still_late_if_the_service_has_got_the_value_back(tars_fleet, ann, rates):
     complete(tars_fleet)
     tars_fleet.push("api", {"rate": 8})
-    output = ann.type("rollback", "api@canary", exit_code=1)
-    assert "tars-settings history api" in output
-    run_printed_commands(ann, output)
-    assert rates() == [8, 8, 8]
+    tars_fleet.roll_back("api")
+    run_printed_commands(ann, ann.type("rollback", "api@canary", exit_code=1))
+    assert rates() == [1, 1, 1]
+
+
+def test_a_reason_that_imitates_the_rollback_of_a_promotion_is_no_abort(tars_fleet, rates):
+    complete(tars_fleet)
+    tars_fleet.push("api", {"rate": 1}, for_s=60, reason="take back push 1")
+    assert tars_fleet.plan_rollback("api").for_s
 
 
 @pytest.mark.parametrize("elapsed_s", [0, 200], ids=["running", "stalled"])
