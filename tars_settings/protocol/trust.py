@@ -37,6 +37,11 @@ class Writer(Struct, frozen=True):
         """Return whether the grants include all these keys in this scope (T5)."""
         return ALL_GRANTS in self.grants or all(self._has_grant(scope, key) for key in keys)
 
+    def _includes_grant(self, grant: str) -> bool:
+        """Return whether the writer may set everything that a grant allows, as `api` includes `api@berlin.rate`."""
+        scope, _, key = grant.partition(".")
+        return self.may_set(scope, key)
+
     def _has_grant(self, scope: str, key: str) -> bool:
         return any(_includes(grant, scope, key) for grant in self.grants)
 

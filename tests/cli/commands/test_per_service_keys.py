@@ -49,7 +49,7 @@ def read_files(person: Person) -> dict[str, bytes]:
 @pytest.mark.parametrize("grant", ["*", "tts-worker", "tts-worker.voice"])
 def test_no_grant_is_withdrawn_whose_values_cannot_be_kept(ann: Person, shell: Person, add: Add, grant: str) -> None:
     ben = add("ben", grant)
-    for arguments in (["remove", "ben"], ["add", "ben", public_key(ben), "stt-worker"]):
+    for arguments in (["remove", "ben"], ["add", "ben", public_key(ben), "stt-worker", "tts-worker.log_level"]):
         assert "this needs the fleet-wide key" in shell.type("keys", *arguments, exit_code=3)
     assert list_grants(ann)["ben"] == [grant]
 
@@ -60,7 +60,7 @@ def test_grants_can_be_repeated_and_widened_and_the_services_own_operator_remove
     kitchen = join("kitchen")
     add("ben", "stt-worker").type("push", "stt-worker", "silence_s=5")
     shell.type("keys", "add", "cy", public_key(add("cy")))
-    key = public_key(add("di", "tts-worker"))
+    key = public_key(add("di", "tts-worker@attic", "tts-worker.voice"))
     for grants in (["tts-worker", "stt-worker"], ["*"]):
         shell.type("keys", "add", "di", key, *grants)
     shell.type("keys", "remove", "ben")
