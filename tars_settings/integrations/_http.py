@@ -1,7 +1,5 @@
 """How HTTP requests are counted, under both ASGI and WSGI."""
 
-from collections.abc import Iterable
-
 from tars_settings.live.work.subject import Unit, UnitOutcome
 from tars_settings.protocol.query import PROBES
 
@@ -18,10 +16,12 @@ def subject_of(path: str) -> str:
     return PROBES if path.rstrip("/").rpartition("/")[2] in PROBE_NAMES else REQUESTS
 
 
-def is_stream(status: int, headers: Iterable[tuple[str | bytes, object]]) -> bool:
+def is_stream(status: int, headers: object) -> bool:
     """Return whether a response is a stream, which can still fail after its status has counted as a success."""
-    has_length = any(name.lower() in ("content-length", b"content-length") for name, _ in headers)
-    return status == 200 and not has_length
+    # Headers can also be an iterator. Reading that would leave none for the server.
+    if status != 200 or not isinstance(headers, (list, tuple)):
+        return False
+    return not any(name.lower() in ("content-length", b"content-length") for name, _ in headers)
 
 
 def record_status(request: Unit, status: int) -> None:

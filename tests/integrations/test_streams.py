@@ -214,6 +214,30 @@ def test_a_wrapped_stream_keeps_its_chunks_and_attributes_and_is_closed_once(can
     assert closed == [True]
 
 
+def test_an_outer_middleware_can_change_a_stream_and_read_it_twice(canary):
+    response = Response()
+    stream = pass_through(canary, response)
+    stream.streaming_content = "transformed"
+    assert response.streaming_content == "transformed"
+    assert [list(stream), list(stream)] == [[b"hello"]] * 2
+
+
+def test_a_generators_chunks_can_be_read_with_next_and_then_in_a_loop(canary):
+    stream = pass_through(canary, (chunk for chunk in [b"a", b"b", b"c"]))
+    assert (next(stream), next(stream), list(stream), next(stream, None)) == (b"a", b"b", [b"c"], None)
+
+
+def test_headers_reach_the_server_as_the_application_has_passed_them(canary):
+    def app(_, respond):
+        respond("200 OK", iter([("Set-Cookie", "a")]))
+        respond("200 OK", response_headers=[("Set-Cookie", "b")])
+        return []
+
+    sent = []
+    wsgi.SettingsMiddleware(app, canary)({}, lambda _, response_headers: sent.append(response_headers))
+    assert [list(headers) for headers in sent] == [[("Set-Cookie", "a")], [("Set-Cookie", "b")]]
+
+
 @pytest.mark.parametrize(
     ("ending", "expected"),
     [("complete", Tally(succeeded=1)), ("error event", Tally(failed=1)), ("client leaves", Tally(cancelled=1))],
