@@ -1,5 +1,6 @@
 """Comparing a release's class with the classes that a worker runs."""
 
+import sys
 from collections.abc import Iterable, Sequence
 from itertools import product
 from typing import Any
@@ -18,6 +19,7 @@ from tars_settings.settings.schema_builder import encode_schema
 _LOWER_BOUNDS = ("minimum", "exclusive_minimum", "min_length", "min_items")
 _UPPER_BOUNDS = ("maximum", "exclusive_maximum", "max_length", "max_items")
 _PATH_FORMATS = ("file-path", "directory-path")
+_HOOKS = frozenset(["__init__", "__post_init__", "model_post_init", "_missing_", "__get_pydantic_core_schema__"])
 _VALIDATORS = (AfterValidator, BeforeValidator, PlainValidator, WrapValidator)
 
 
@@ -71,7 +73,7 @@ class ReleaseChanges:
             return True
         # A validator has no fingerprint if it is an object, or a library's function such as `os.path.expandvars`.
         field = fields_of(self._model).get(name)
-        return field is not None and _is_annotated_with_validator(field)
+        return field is not None and _type_has_code(field)
 
     def find_stricter(self) -> list[str]:
         """Return the top-level settings that are new, newly required, or have a narrower type or other validators."""
@@ -204,14 +206,24 @@ class ReleaseChanges:
         return info is None or info.default_factory is None
 
 
-def _is_annotated_with_validator(field: ModelField) -> bool:
-    """Return whether a field's type has a validator in an `Annotated`, at any depth."""
+def _type_has_code(field: ModelField) -> bool:
+    """Return whether a field's type has, at any depth, a validator in an `Annotated` or a class with a hook."""
     parts = list(all_types_in(field.annotation))
     # pydantic moves the contents of a field's outermost `Annotated` to its metadata.
     for inner in (field, *fields_of_types(parts)):
         if inner.info:
             parts += inner.info.metadata
-    return any(isinstance(part, _VALIDATORS) for part in parts)
+    return any(isinstance(part, _VALIDATORS) or _has_hook(part) for part in parts)
+
+
+def _has_hook(part: object) -> bool:
+    """Return whether a type is a class that runs the application's code when pydantic creates an instance."""
+    for cls in getattr(part, "__mro__", ()):
+        package = cls.__module__.partition(".")[0]
+        is_library = package in sys.stdlib_module_names or package.startswith("pydantic")
+        if not is_library and not _HOOKS.isdisjoint(vars(cls)):
+            return True
+    return False
 
 
 def _is_same_default(new: Any, old: Any) -> bool:

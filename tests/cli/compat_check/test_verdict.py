@@ -11,7 +11,7 @@ from unittest.mock import patch
 
 import pytest
 
-from tars_settings import Fleet, join
+from tars_settings import Fleet, Settings, join
 from tars_settings.cli.compat_check.changes import ReleaseChanges
 from tars_settings.cli.compat_check.evidence import Evidence, collect_evidence
 from tars_settings.cli.compat_check.simulated_startup import Release
@@ -34,6 +34,13 @@ from tars_settings import Settings
 class Size(enum.Enum):
     small = 1
     large = 2
+
+class Device(enum.Enum):
+    gpu = "gpu"
+
+    @classmethod
+    def _missing_(cls, name):
+        return cls.gpu if os.getenv("WEB_PORT") else None
 
 class Exists:
     def __call__(self, path):
@@ -225,6 +232,7 @@ def test_a_push_that_a_dotenv_entry_overrides_under_a_prefix_argument_is_not_los
     ("field", "value"),
     [
         pytest.param("FilePath | bool", "host.pem", id="file or flag"),
+        pytest.param("Device", "auto", id="enum's hook"),
         pytest.param("Annotated[str, AfterValidator(Exists())]", "host.pem", id="validator object"),
         pytest.param("Annotated[int, BeforeValidator(os.path.expandvars)]", "$WEB_PORT", id="library function"),
         pytest.param("Annotated[int, BeforeValidator(lambda name: os.getenv(name))]", "WEB_PORT", id="own function"),
@@ -335,3 +343,19 @@ def test_a_failed_import_prints_no_secret_of_this_host(
     assert reason in output
     assert "hunter2" not in output
     assert "needs a value from the workers" not in " ".join(output.replace("│", " ").split())
+
+
+def test_an_unchanged_class_with_extra_fields_does_not_lose_the_setting_of_another_class(
+    service: Service, ann: Person, workers: Workers
+) -> None:
+    class Other(Settings, service="app"):
+        volume: int = 1
+
+    model = service.load(HEAD.replace(*ALLOW_EXTRA))
+    workers.join("kitchen", Other)
+    workers.join("kitchen", model)
+    ann.type("push", "app", "volume=5")
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        (evidence,) = collect_evidence(fleet, "app", []).values()
+    assert len(evidence.schemas) == 2
+    assert judge([Release(model)], evidence) == []
