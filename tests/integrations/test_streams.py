@@ -3,6 +3,7 @@
 import asyncio
 import runpy
 from contextlib import suppress
+from copy import copy
 from io import BytesIO
 from types import SimpleNamespace
 from wsgiref.util import FileWrapper
@@ -219,12 +220,22 @@ def test_an_outer_middleware_can_change_a_stream_and_read_it_twice(canary):
     stream = pass_through(canary, response)
     stream.streaming_content = "transformed"
     assert response.streaming_content == "transformed"
-    assert [list(stream), list(stream)] == [[b"hello"]] * 2
+    assert [list(stream), list(copy(stream))] == [[b"hello"]] * 2
 
 
 def test_a_generators_chunks_can_be_read_with_next_and_then_in_a_loop(canary):
     stream = pass_through(canary, (chunk for chunk in [b"a", b"b", b"c"]))
     assert (next(stream), next(stream), list(stream), next(stream, None)) == (b"a", b"b", [b"c"], None)
+
+
+def test_a_stream_with_headers_by_keyword_fails_in_next(tars_fleet, canary):
+    def app(_, respond):
+        respond("200 OK", headers=[])
+        return ({}[name] for name in ["model"])
+
+    with pytest.raises(KeyError):
+        next(wsgi.SettingsMiddleware(app, canary)({}, lambda *_, **__: None))
+    assert read_tally(tars_fleet) == Tally(failed=1)
 
 
 def test_headers_reach_the_server_as_the_application_has_passed_them(canary):
