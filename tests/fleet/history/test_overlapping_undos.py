@@ -3,6 +3,7 @@
 from typing import Any, NamedTuple
 
 import pytest
+from pydantic import BaseModel, Field
 
 from tars_settings import PushError, Settings
 from tars_settings.testing import InMemoryFleet
@@ -71,3 +72,19 @@ def test_a_push_that_repeats_a_rollback_is_a_later_change(tars_fleet: InMemoryFl
     with pytest.raises(PushError, match="later pushes have replaced all values"):
         tars_fleet.roll_back("app", revisions[1])
     assert live.current.quotas == {"a": 0, "b": 0}
+
+
+def test_an_object_that_spells_a_field_by_its_alias_is_undone_whole(tars_fleet: InMemoryFleet) -> None:
+    class Pool(BaseModel):
+        size: int = Field(1, alias="poolSize")
+
+    class PoolSettings(Settings, service="app"):
+        pool: Pool = Pool()
+
+    live = tars_fleet.join(PoolSettings)
+    whole = tars_fleet.push("app", {"pool": {"poolSize": 9}}, force=True).epoch
+    tars_fleet.push("app", {"pool.size": 5})
+    tars_fleet.roll_back("app")
+    assert live.current.pool.size == 9
+    tars_fleet.roll_back("app", whole)
+    assert live.current.pool.size == 1
