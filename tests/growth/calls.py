@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import count
 
+from tests.support.garbage import without_garbage_collection
+
 CountCalls = Callable[[Callable[[], object]], int]
 
 
@@ -21,11 +23,12 @@ def count_own_calls(action: Callable[[], object]) -> int:
     """Run *action*, and return how many calls it made on this thread."""
     calls = count()
     previous = sys.getprofile()
-    sys.setprofile(_create_recorder(calls))
-    try:
-        action()
-    finally:
-        sys.setprofile(previous)
+    with without_garbage_collection():
+        sys.setprofile(_create_recorder(calls))
+        try:
+            action()
+        finally:
+            sys.setprofile(previous)
     return next(calls)
 
 
@@ -38,9 +41,10 @@ def counting_worker_calls() -> Iterator[CountCalls]:
     calls = count()  # Advancing it is atomic.
 
     def count_calls(action: Callable[[], object]) -> int:
-        before = next(calls)
-        action()
-        return next(calls) - before
+        with without_garbage_collection():
+            before = next(calls)
+            action()
+            return next(calls) - before
 
     previous = threading.getprofile()
     threading.setprofile(_create_recorder(calls))

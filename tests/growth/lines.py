@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from itertools import count
 from typing import Any
 
+from tests.support.garbage import without_garbage_collection
+
 MAX_GROWTH = 12
 """How many times the lines an input of ten times the size may take."""
 
@@ -27,13 +29,14 @@ def counting_lines() -> Iterator[Iterator[int]]:
         return record
 
     previous, previous_for_threads = sys.gettrace(), threading.gettrace()
-    threading.settrace(record)
-    sys.settrace(record)
-    try:
-        yield lines
-    finally:
-        sys.settrace(previous)
-        threading.settrace(previous_for_threads)
+    with without_garbage_collection():
+        threading.settrace(record)
+        sys.settrace(record)
+        try:
+            yield lines
+        finally:
+            sys.settrace(previous)
+            threading.settrace(previous_for_threads)
 
 
 def count_lines(action: Callable[[], object]) -> int:

@@ -1,6 +1,5 @@
 """`watch` does no work per worker for a heartbeat, and still shows everything that happens between heartbeats."""
 
-import gc
 import weakref
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,6 +17,7 @@ from tars_settings.protocol.events import Publish
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.testing import InMemoryFleet
 from tests.growth.lines import counting_lines
+from tests.support.garbage import without_garbage_collection
 
 
 class Workers:
@@ -112,12 +112,9 @@ def test_a_heartbeat_costs_the_same_in_a_large_fleet(scope):
 
 def test_a_snapshot_is_freed_without_a_garbage_collection(fleet):
     """An idle `watch` replaces its snapshot at each heartbeat, and rarely triggers a collection."""
-    gc.disable()
-    try:
+    with without_garbage_collection():
         reference = weakref.ref(FleetSnapshot(fleet.snapshot().pushes, fleet.snapshot().reports))
         assert reference() is None
-    finally:
-        gc.enable()
 
 
 def test_changed_statuses_are_shown_between_heartbeats(fleet):
