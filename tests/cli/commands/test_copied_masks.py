@@ -98,6 +98,13 @@ def test_a_forced_mask_is_no_drift_and_a_rollback_restores_it(ann: Person, live:
     assert live.current.db.host == MASK
 
 
+def test_a_rollback_that_is_not_forced_restores_a_mask(tars_fleet: InMemoryFleet, live: Live[Nested]) -> None:
+    tars_fleet.push("app", {"db.host": MASK}, force=True)
+    tars_fleet.push("app", {"db.host": "plain"})
+    tars_fleet.roll_back("app", force=False)
+    assert live.current.db.host == MASK
+
+
 def test_a_list_with_a_forced_mask_can_be_changed(tars_fleet: InMemoryFleet, live: Live[Nested]) -> None:
     tars_fleet.push("app", {"options": [MASK]}, force=True)
     tars_fleet.push("app", {"options": [MASK, "more"]})
