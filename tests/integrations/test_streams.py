@@ -13,6 +13,7 @@ import pytest
 from fastapi import FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi.testclient import TestClient
+from werkzeug.wsgi import ClosingIterator
 
 from tars_settings import Settings, Tally
 from tars_settings.integrations import asgi, wsgi
@@ -215,6 +216,30 @@ def test_a_wrapped_stream_keeps_its_chunks_and_attributes_and_is_closed_once(can
     assert closed == [True]
 
 
+def test_an_outer_middleware_closes_a_stream_through_yield_from(canary):
+    closed = []
+
+    def outer():
+        yield from pass_through(canary, ClosingIterator([b"a", b"b"], lambda: closed.append(True)))
+
+    body = outer()
+    assert next(body) == b"a"
+    body.close()
+    assert closed == [True]
+
+
+@pytest.mark.parametrize("is_lazy", [False, True], ids=["in iter", "in next"])
+def test_a_body_that_is_no_iterator_can_fail(tars_fleet, canary, is_lazy):
+    class Body:
+        def __iter__(self):
+            chunks = ({}[name] for name in ["model"])
+            return chunks if is_lazy else iter(list(chunks))
+
+    with pytest.raises(KeyError):
+        list(pass_through(canary, Body()))
+    assert read_tally(tars_fleet) == Tally(failed=1)
+
+
 def test_an_outer_middleware_can_change_a_stream_and_read_it_twice(canary):
     response = Response()
     stream = pass_through(canary, response)
@@ -225,6 +250,7 @@ def test_an_outer_middleware_can_change_a_stream_and_read_it_twice(canary):
 
 def test_a_generators_chunks_can_be_read_with_next_and_then_in_a_loop(canary):
     stream = pass_through(canary, (chunk for chunk in [b"a", b"b", b"c"]))
+    assert iter(stream) is stream
     assert (next(stream), next(stream), list(stream), next(stream, None)) == (b"a", b"b", [b"c"], None)
 
 
