@@ -13,6 +13,7 @@ from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.legacy.markers import undo_marker
 from tars_settings.protocol.merge import Assignment
+from tars_settings.schema.model import Schema
 from tars_settings.testing import InMemoryFleet
 from tests.growth.lines import assert_linear, count_lines
 from tests.simulator.fleet import OPS, sign_deltas
@@ -69,6 +70,8 @@ def test_a_rollback_and_a_search_are_linear_in_the_pushes(tars_fleet: InMemoryFl
 
 
 def test_undoing_a_dict_is_linear_in_the_hotfixes_that_were_rolled_back() -> None:
+    schemas = [Schema("object", properties={"quotas": Schema("object", additional_properties=Schema("integer"))})]
+
     def prepare(hundreds: int) -> Callable[[], None]:
         entries = [f"tenant_{number}" for number in range(100 * hundreds)]
         pushes = [("quotas", dict.fromkeys(entries, 1), ""), ("quotas", dict.fromkeys(entries, 0), "")]
@@ -80,7 +83,7 @@ def test_undoing_a_dict_is_linear_in_the_hotfixes_that_were_rolled_back() -> Non
         for epoch, (key, value, reason) in enumerate(pushes, start=1):
             assignments.append(Assignment("app", key, value, epoch, "ann", "ann", at=epoch, reason=reason))
         assignments.insert(2, replace(assignments[1], key="rate", value=0))
-        planner = RollbackPlanner("app", group_pushes(assignments, {}), assignments, {}, lambda _: True, 0, [])
+        planner = RollbackPlanner("app", group_pushes(assignments, {}), assignments, {}, lambda _: True, 0, schemas)
 
         def plan() -> None:
             changes = planner.plan(2)

@@ -3,9 +3,9 @@
 from typing import Any, NamedTuple
 
 import pytest
-from pydantic import BaseModel, Field
+from pydantic import AliasChoices, BaseModel, Field
 
-from tars_settings import PushError, Settings
+from tars_settings import Live, PushError, Settings
 from tars_settings.testing import InMemoryFleet
 
 
@@ -74,17 +74,44 @@ def test_a_push_that_repeats_a_rollback_is_a_later_change(tars_fleet: InMemoryFl
     assert live.current.quotas == {"a": 0, "b": 0}
 
 
-def test_an_object_that_spells_a_field_by_its_alias_is_undone_whole(tars_fleet: InMemoryFleet) -> None:
-    class Pool(BaseModel):
-        size: int = Field(1, alias="poolSize")
+class AliasedPool(BaseModel):
+    size: int = Field(1, alias="poolSize")
 
-    class PoolSettings(Settings, service="app"):
-        pool: Pool = Pool()
 
-    live = tars_fleet.join(PoolSettings)
+class PoolWithOtherField(BaseModel):
+    count: int = Field(1, alias="poolSize")
+
+
+class OldPool(BaseModel):
+    poolSize: int = 1  # noqa: N815
+
+
+class RenamedPool(BaseModel):
+    size: int = Field(1, validation_alias=AliasChoices("size", "poolSize"))
+
+
+@pytest.mark.parametrize(
+    "releases",
+    [[AliasedPool], [AliasedPool, PoolWithOtherField], [RenamedPool, OldPool]],
+    ids=["alias", "shared", "rename"],
+)
+def test_an_object_that_spells_a_field_by_its_alias_is_undone_whole(
+    tars_fleet: InMemoryFleet, releases: list[type[BaseModel]]
+) -> None:
+    def join_release(model: type[BaseModel]) -> Live[Any]:
+        class App(Settings, service="app"):
+            pool: model = model()
+
+        return tars_fleet.join(App, instance=model.__name__.lower())
+
+    def sizes() -> set[int]:
+        return {size for live in workers for _, size in live.current.pool}
+
+    workers = [join_release(model) for model in releases]
     whole = tars_fleet.push("app", {"pool": {"poolSize": 9}}, force=True).epoch
     tars_fleet.push("app", {"pool.size": 5})
+    assert sizes() == {5}
     tars_fleet.roll_back("app")
-    assert live.current.pool.size == 9
+    assert sizes() == {9}
     tars_fleet.roll_back("app", whole)
-    assert live.current.pool.size == 1
+    assert sizes() == {1}
