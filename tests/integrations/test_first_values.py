@@ -1,10 +1,14 @@
 """A push shares the outcome of the call that a starting server makes for its values."""
 
+from contextlib import closing
+
 import pytest
 
-from tars_settings import join
+from tars_settings import Live, join
 from tars_settings.integrations.wsgi import SettingsMiddleware
+from tars_settings.live.worker import LocalWorker
 from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
+from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_until
 
 
@@ -19,12 +23,20 @@ def app(fleet, operator, set_runtime, slow_loads, monkeypatch):
     assert Stt().model == "tiny"
     live = join(Stt)
     live.on_change(swap_model, "model")
-    try:
+
+    # If the broker responded before the handle had built its first settings, the callback would get no call.
+    link = StallingLink()
+    link.stalls_at = lambda _: True
+
+    def resume_and_wait(timeout_s):
+        link.resume()
+        return Live.wait_until_ready(live, timeout_s)
+
+    monkeypatch.setattr(live, "wait_until_ready", resume_and_wait)
+    with link.installed(fleet.broker.url), closing(live):
         app = SettingsMiddleware(lambda _environ, _start_response: [], live)
         wait_until(lambda: has_begun("base") and follow(operator).running)
         yield app
-    finally:
-        live.close()
 
 
 def follow(operator):
@@ -46,3 +58,17 @@ def test_a_push_fails_only_if_the_repeated_call_raises_too(operator, app):
     app({"REQUEST_METHOD": "GET", "PATH_INFO": "/"}, lambda *_: None)
     wait_until(lambda: follow(operator).failed)
     assert (operator.push("stt", {"model": "base"}).applied, loaded()) == ((), [])
+
+
+def test_a_joined_object_gets_its_call_although_the_broker_responds_first(operator, slow_loads, monkeypatch):
+    def wait_for_broker(worker):
+        wait_until(lambda: worker.client.peer.completed_catch_ups)
+
+    monkeypatch.setattr(LocalWorker, "wait_after_crash", wait_for_broker)
+    operator.push("stt", {"model": "base"}, force=True)
+    settings = Stt()
+    assert settings.model == "tiny"
+    live = join(settings)
+    live.on_change(swap_model, "model")
+    with live:
+        wait_until(lambda: loaded() == ["base"])
