@@ -70,15 +70,19 @@ def _report(service: str, workers: Mapping[str, Sequence[Finding]], exit_code: i
         text.append(Table((WORKER_COLUMN, heading), grouped))
     data["not_set"] = sorted({finding.key for _, finding in by_kind.get("not set", [])})
 
-    has_passed = by_kind.keys().isdisjoint(_EXIT_CODES)
-    if has_passed and any(finding.has_failed for _, finding in by_kind.get("assumed", [])):
-        summary = f"Validation fails on this host, so it is unknown whether this release starts on {service}."
-        text.append(styled(summary, "warning"))
-    elif has_passed and "old problem" in by_kind:
-        text.append(styled(f"This release adds no problem to {service}, but still rejects some values.", "warning"))
-    elif has_passed:
-        text.append(styled(f"This release accepts the values of {service}.", "good"))
+    if by_kind.keys().isdisjoint(_EXIT_CODES):
+        text.append(_summarize_pass(service, by_kind))
     notes = []
     if exit_code == EXIT_UNVERIFIED and "unverified" in by_kind:
         notes.append("Start the release on one worker first. To deploy without that proof, tolerate exit code 5.")
     return Result(data, text, notes, exit_code=exit_code)
+
+
+def _summarize_pass(service: str, by_kind: Mapping[Kind, Sequence[tuple[str, Finding]]]) -> Line:
+    """Return the last line for a release without any finding that fails the check."""
+    if any(finding.has_failed for _, finding in by_kind.get("assumed", [])):
+        summary = f"Validation fails on this host, so it is unknown whether this release starts on {service}."
+        return styled(summary, "warning")
+    if "old problem" in by_kind:
+        return styled(f"This release adds no problem to {service}, but still rejects some values.", "warning")
+    return styled(f"This release accepts the values of {service}.", "good")
