@@ -31,6 +31,10 @@ HISTORIES = {
         [GOOD, BAD, {"quotas.a": 999}, BAD, HOTFIX, Undo(2), Undo(5)],
         {"a": 10, "b": 20},
     ),
+    "a second hotfix after the dict under both": (
+        [GOOD, BAD, {"quotas.a": 7}, HOTFIX, Undo(2), Undo(4)],
+        {"a": 7, "b": 20},
+    ),
     "a repeated dict after its second hotfix": (
         [GOOD, BAD, {"quotas.a": 999}, BAD, HOTFIX, Undo(5), Undo(2)],
         {"a": 10, "b": 20},
