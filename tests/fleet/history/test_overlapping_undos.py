@@ -6,6 +6,9 @@ import pytest
 from pydantic import AliasChoices, BaseModel, Field
 
 from tars_settings import Live, PushError, Settings
+from tars_settings.fleet.history.past_pushes import group_pushes
+from tars_settings.fleet.history.rollback import RollbackPlanner
+from tars_settings.protocol.merge import Assignment
 from tars_settings.testing import InMemoryFleet
 
 
@@ -76,6 +79,22 @@ def test_a_push_that_repeats_a_rollback_is_a_later_change(tars_fleet: InMemoryFl
     with pytest.raises(PushError, match="later pushes have replaced all values"):
         tars_fleet.roll_back("app", revisions[1])
     assert live.current.quotas == {"a": 0, "b": 0}
+
+
+def test_an_override_that_shares_a_revision_does_not_turn_its_undo_into_a_cancellation() -> None:
+    def assign(epoch: int, writer: str, key: str, value: Any, for_s: int = 0) -> Assignment:
+        return Assignment("app", key, value, epoch, writer, writer, at=epoch, for_s=for_s)
+
+    assignments = [
+        assign(1, "ann", "rate", 1),
+        assign(2, "ann", "quotas.b", 99, for_s=600),
+        assign(2, "ben", "quotas", {"a": 2, "b": 2}),
+        assign(2, "ben", "rate", 5),
+        assign(3, "ann", "quotas", {"a": 3, "b": 2}),
+    ]
+    planner = RollbackPlanner("app", group_pushes(assignments, {}), assignments, {}, lambda _: True, 0, [])
+    undo = planner.plan(2)
+    assert (undo.values, undo.for_s) == ({"rate": 1}, 0)
 
 
 class AliasedPool(BaseModel):
