@@ -1,5 +1,6 @@
 """A link to a real broker that falls silent or loses packets, with a clock that a test moves forward."""
 
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -23,11 +24,14 @@ class StallingLink:
         self.held: list[Event] = []
         self.probes = 0
         self._is_stalled = False
+        self._lock = threading.Lock()
+        """Keeps an event that is being held back from stalling the link again just after `resume`."""
         self._clock = SkippingClock()
 
     def resume(self) -> None:
-        self.stalls_at = lambda event: False
-        self._is_stalled = False
+        with self._lock:
+            self.stalls_at = lambda event: False
+            self._is_stalled = False
 
     def skip_until(self, condition: Callable[[], object]) -> None:
         """Let time pass quickly until *condition* holds."""
@@ -60,7 +64,8 @@ class StallingLink:
         for event in events:
             if self.loses(event):
                 continue
-            if self.stalls_at(event):
-                self._is_stalled = True
+            with self._lock:
+                if self.stalls_at(event):
+                    self._is_stalled = True
             (self.held if self._is_stalled or self.held else passed).append(event)
         return passed
