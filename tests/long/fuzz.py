@@ -41,7 +41,7 @@ from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Period, merge
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.signed_lines import parse_lines, sign_line
+from tars_settings.protocol.signed_lines import VERSION, parse_lines, sign_line
 from tars_settings.protocol.status import Status, encode_status, parse_status
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.writing.epochs import next_epoch
@@ -154,9 +154,8 @@ def schema(rng: Random) -> None:
     msgspec.json.encode(describe(parse_schema(change_json(rng, SCHEMA))))
 
 
-def store(rng: Random) -> None:
-    """Messages from the broker or from the disk, and everything that is computed from them."""
-    messages = [*GOOD_TRUST.items(), *(message(rng) for _ in range(8))]
+def check_replication(messages: list[tuple[str, bytes]]) -> JournalStore:
+    """Give two stores the messages in opposite orders, check that they agree, and return one of them."""
     journal_store, other = JournalStore(FLEET_KEY, TOPICS, SCOPES), JournalStore(FLEET_KEY, TOPICS, SCOPES)
     for topic, payload in messages * 2:
         journal_store.add(topic, payload)
@@ -165,7 +164,16 @@ def store(rng: Random) -> None:
     for topic in (TOPICS.trust, *journal_store.journal_topics()):
         ids = {line.id for line in journal_store.lines(topic)}
         assert ids == {line.id for line in other.lines(topic)}, "the order of arrival matters"
-        assert ids == other.add(topic, journal_store.payload(topic)), "a peer does not read what another one wrote"
+        read_ids = other.add(topic, journal_store.payload(topic))
+        # A changed envelope can say `"v":22`. Peers relay such a line, but need not report it as read (M5).
+        required_ids = {line.id for line in journal_store.lines(topic) if line.version == VERSION}
+        assert required_ids <= read_ids <= ids, "a peer does not read what another one wrote"
+    return journal_store
+
+
+def store(rng: Random) -> None:
+    """Messages from the broker or from the disk, and everything that is computed from them."""
+    journal_store = check_replication([*GOOD_TRUST.items(), *(message(rng) for _ in range(8))])
     journal_store.missing_trust()
     ended = {Period(a.scope, a.at, a.for_s) for a in journal_store.assignments(SCOPES) if rng.random() < 0.5}
     msgspec.json.encode(merge(journal_store.assignments(SCOPES, ended)))

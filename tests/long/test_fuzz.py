@@ -30,6 +30,13 @@ def test_hostile_input_raises_only_documented_errors(target: str, runs: int, bat
         fuzz.TARGETS[target](Random(seed))
 
 
+def test_a_journal_in_a_newer_format_is_no_failure_of_replication() -> None:
+    newer = line("journal", journal(push(1, {"a": 1})), OPS_1).replace('"v":2', '"v":22')
+    payload = encrypt("stt-worker", TOPIC, zlib.compress(newer.encode()))
+    store = fuzz.check_replication([*fuzz.GOOD_TRUST.items(), (TOPIC, payload)])
+    assert [stored.version for stored in store.lines(TOPIC)] == [22]
+
+
 def test_a_few_bytes_that_decompress_to_many_megabytes_need_little_memory() -> None:
     compressor = zlib.compressobj()
     bomb = b"".join(compressor.compress(bytes(2**20)) for _ in range(50))
