@@ -1,15 +1,18 @@
 """Responses that fail after their status: which of them count as failures, and that the server gets each unchanged."""
 
 import asyncio
+import operator
+import pickle
 import runpy
 from contextlib import suppress
-from copy import copy
+from copy import copy, deepcopy
 from io import BytesIO
 from types import SimpleNamespace
 from wsgiref.util import FileWrapper
 
 import gevent
 import pytest
+from django.http import StreamingHttpResponse
 from fastapi import FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi.testclient import TestClient
@@ -246,6 +249,37 @@ def test_an_outer_middleware_can_change_a_stream_and_read_it_twice(canary):
     stream.streaming_content = "transformed"
     assert response.streaming_content == "transformed"
     assert [list(stream), list(copy(stream))] == [[b"hello"]] * 2
+
+
+@pytest.fixture
+def django_stream(monkeypatch):
+    """Return a function that makes a streaming response, without configuring Django for later tests."""
+    monkeypatch.setattr("django.http.response.settings", SimpleNamespace(DEFAULT_CHARSET="utf-8"))
+    return lambda: StreamingHttpResponse([b"a", b"b"], headers={"X-Model": "tiny"})
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        pytest.param(lambda response: response["x-model"], id="read a header"),
+        pytest.param(lambda response: "X-Model" in response, id="find a header"),
+        pytest.param(lambda response: "X-Other" in response, id="miss a header"),
+        pytest.param(lambda response: operator.setitem(response, "X-Model", "base"), id="set a header"),
+        pytest.param(lambda response: operator.delitem(response, "X-Model"), id="delete a header"),
+        pytest.param(lambda response: delattr(response, "cookies"), id="delete an attribute"),
+        pytest.param(lambda response: isinstance(response, StreamingHttpResponse), id="isinstance"),
+        pytest.param(lambda response: setattr(copy(response), "status_code", 404), id="change a copy"),
+        pytest.param(lambda response: list(deepcopy(response)), id="deepcopy"),
+        pytest.param(lambda response: list(pickle.loads(pickle.dumps(response))), id="pickle"),
+    ],
+)
+def test_an_outer_middleware_can_use_a_wrapped_stream_like_djangos_own(canary, django_stream, use):
+    def observe(response):
+        return use(response), dict(response.headers), response.status_code, hasattr(response, "cookies"), list(response)
+
+    wrapped = pass_through(canary, django_stream())
+    assert type(wrapped) is not StreamingHttpResponse
+    assert observe(wrapped) == observe(django_stream())
 
 
 def test_a_generators_chunks_can_be_read_with_next_and_then_in_a_loop(canary):
