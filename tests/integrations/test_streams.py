@@ -268,6 +268,7 @@ def django_stream(monkeypatch):
         pytest.param(lambda response: operator.delitem(response, "X-Model"), id="delete a header"),
         pytest.param(lambda response: delattr(response, "cookies"), id="delete an attribute"),
         pytest.param(lambda response: isinstance(response, StreamingHttpResponse), id="isinstance"),
+        pytest.param(repr, id="repr"),
         pytest.param(lambda response: setattr(copy(response), "status_code", 404), id="change a copy"),
         pytest.param(lambda response: list(deepcopy(response)), id="deepcopy"),
         pytest.param(lambda response: list(pickle.loads(pickle.dumps(response))), id="pickle"),
