@@ -198,11 +198,21 @@ def test_variables_can_be_in_the_dotenv_files_of_the_class(monkeypatch: pytest.M
     assert (config.broker, config.instance, config.prefix) == ("mqtt://kitchen", "b", "c")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_an_operator_file_can_have_any_unicode_encoding_and_multiline_values(tmp_path: Path, encoding: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_an_operator_file_can_have_a_byte_order_mark_and_multiline_values(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "operator.env"
     file.write_text("NOTE='Größe\nTARS_SETTINGS_INSTANCE=x'\nTARS_SETTINGS_INSTANCE=kitchen\nB='\n'", encoding)
     assert load_config([file]).instance == "kitchen"
+
+
+def test_a_key_file_must_be_utf_8(tmp_path: Path) -> None:
+    file = tmp_path / "fleet.key"
+    file.touch(0o600)
+    file.write_text(f"{FLEET_KEY}\r\n", "utf-8-sig")
+    assert config_with(FLEET_KEY=file).fleet_key == FLEET_KEY
+    file.write_text(f"{FLEET_KEY}\r\n", "utf-16")
+    with pytest.raises(ConfigurationError, match=r"read from .*fleet\.key: it is not encoded in UTF-8"):
+        config_with(FLEET_KEY=file)
 
 
 @pytest.mark.parametrize("line", ["'{}'", '"{}"', "{} ", "{}\r"])

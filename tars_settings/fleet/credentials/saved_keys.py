@@ -88,10 +88,15 @@ class SavedKeys:
 
 
 def _has_fleet_wide_key(file: Path) -> bool:
-    """Return whether a dotenv file has the fleet-wide key of any fleet, whatever else is wrong with its variables."""
+    """Return whether a dotenv file has the fleet-wide key of any fleet, whatever else is wrong with its variables.
+
+    Raises StorageError if the file cannot be read, because it may still hold that key.
+    """
+    if not file.exists():
+        return False
     try:
         key = parse_key("FLEET_KEY", read_dotenv_files([file]).get(PREFIX + "FLEET_KEY"), FleetKey.parse)
-    except (ConfigurationError, StorageError):
+    except ConfigurationError:
         return False
     return key is not None and key.service == ALL
 
