@@ -154,7 +154,7 @@ class FleetKey(Struct, frozen=True):
     later_roots: tuple[str, ...] = ()
     """The ids of the root keys that must follow the first one, if the root key was rotated.
 
-    They come from `TARS_SETTINGS_ROOT_ID`, a separate environment variable, which older versions ignore.
+    They come from `TARS_SETTINGS_ROOT_ID`, a separate environment variable.
     """
 
     @classmethod

@@ -133,7 +133,7 @@ class Trust(Struct, frozen=True, dict=True):
     later_lines: tuple[SignedLine, ...] = ()
     """Newer documents from the current root, in a format that this version cannot read (M5)."""
     newest_with_old_keys: Signed | None = None
-    """The latest document that lists rotated read keys. It is kept because an older version's successor omits them."""
+    """The latest document that lists rotated read keys. It is kept because a stored successor may omit them (T8)."""
     later_roots: tuple[str, ...] = ()
     """The pinned ids of the root keys that must follow the first one, in order (T7).
 

@@ -62,7 +62,7 @@ def is_part_of(part: Delta, push: Delta) -> bool:
     return (
         (part.epoch, part.at, part.for_s, part.by) == (push.epoch, push.at, push.for_s, push.by)
         and part.reason in ("", push.reason)
-        # A copy may lack the nonce, because version 0.1.0 drops that field when it rewrites a journal.
+        # In stored journals, the copy of a delta may lack its nonce.
         and part.nonce in ("", push.nonce)
         and set(part.removed).issubset(push.removed)
         and part.values.keys() <= push.values.keys()

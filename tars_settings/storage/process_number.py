@@ -7,8 +7,7 @@ The file's content tells the next process what became of the previous holder:
     stopped     It exited without a crash, and without closing its settings.
     crashed N   An exception ended it soon after its start, as it did N processes in a row.
 
-Unless the file is empty, its modification time is when the holder started. Older versions rely on that too, and
-otherwise only check whether the file is empty.
+Unless the file is empty, its modification time is when the holder started.
 """
 
 import os

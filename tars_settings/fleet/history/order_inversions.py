@@ -1,7 +1,7 @@
 """Detection of order inversions, in which an older push overrides a newer one.
 
 A new push normally gets a higher revision than all earlier ones (PROTOCOL rule W1). But clocks can be skewed, and
-earlier versions number pushes with a plain counter. Timestamps alone do not prove an inversion: a push that was made
+stored pushes may be numbered with a plain counter. Timestamps alone do not prove an inversion: a push that was made
 with knowledge of another is the later one, whatever the clocks said.
 
 A push from a host with a fast clock wins unnoticed, because it has the later date. Every operator who receives that

@@ -73,8 +73,8 @@ def prune(
             continue
         last_old_epoch = delta.epoch
         dropped = set(superseded)
-        # Drop redundant unsets, such as `audio.gain` in a delta that also unsets `audio`. A temporary delta must keep
-        # them, because workers of version 0.4.0 need them to remove a replaced dict's old entries.
+        # Drop redundant unsets, such as `audio.gain` in a delta that also unsets `audio`. Rule W2 allows that only in a
+        # permanent delta.
         if not delta.for_s:
             dropped.update(set(delta.keys).difference(delta.essential_keys))
         if dropped.issuperset(delta.keys):

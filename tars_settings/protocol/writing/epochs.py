@@ -31,19 +31,16 @@ UNSEEN_PUSHES = 2
 
 Other writers may have pushed twice in the last second, unseen, and the new push must win against those pushes.
 """
-FIRST_RELEASE_EPOCHS = 2**32
-"""The largest jump in epochs that operators on version 0.1.0 can follow.
-
-If one writer's epoch is more than this above zero and above every other writer's, they cannot push a higher one.
-"""
+LIMITED_STEP_EPOCHS = 2**32
+"""Above this epoch, a scope's epochs do not count seconds since the fleet's creation, and a step has no limit."""
 LONG_STEP_EPOCHS = 3 * 2**30
 """About 102 years in seconds. Up to this epoch, a push may jump ahead by any amount of elapsed time.
 
-From here to `FIRST_RELEASE_EPOCHS`, it advances by at most `SHORT_STEP_S`. Without these limits, a clock that is set to
-the year 9999 would choose an epoch that operators on 0.1.0 cannot follow.
+From here to `LIMITED_STEP_EPOCHS`, it advances by at most `SHORT_STEP_S`. Without these limits, a clock that is set to
+the year 9999 would choose an epoch that beats every push of an operator who has not seen it.
 """
 SHORT_STEP_S = 2**25
-"""About a year in seconds: the largest step between `LONG_STEP_EPOCHS` and `FIRST_RELEASE_EPOCHS`."""
+"""About a year in seconds: the largest step between `LONG_STEP_EPOCHS` and `LIMITED_STEP_EPOCHS`."""
 JITTER_S = 15
 """A lead of up to this size is not kept. It comes from clock skew or a burst of pushes, and would add up over time."""
 WRONG_CLOCK_S = 86_400
@@ -105,10 +102,10 @@ def next_epoch(
 def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: TrustDocument | None) -> int:
     """Return the highest epoch that counting seconds reaches, from the fleet's creation or from any of the pushes.
 
-    Counting from a push gives its epoch plus the seconds since it was made. The latest push alone is not enough: an
-    earlier version of this library or a slow clock may have given it too low an epoch.
+    Counting from a push gives its epoch plus the seconds since it was made. The latest push alone is not enough: a
+    slow clock, or a writer that numbers its pushes with a plain counter, may have given it too low an epoch.
     """
-    limit = max(LONG_STEP_EPOCHS, highest + SHORT_STEP_S) if highest <= FIRST_RELEASE_EPOCHS else MAX_INTEGER
+    limit = max(LONG_STEP_EPOCHS, highest + SHORT_STEP_S) if highest <= LIMITED_STEP_EPOCHS else MAX_INTEGER
     latest_unix_s = now_unix_s + WRONG_CLOCK_S
     if trust and trust.began_at <= latest_unix_s:
         is_age_known = True

@@ -6,9 +6,10 @@ from datetime import datetime, timedelta, timezone, tzinfo
 
 import pytest
 
-from tars_settings import ConfigurationError, Fleet, FleetConfig, FleetKey, Status
+from tars_settings import ConfigurationError, Fleet, FleetConfig, FleetKey, Status, StorageError
 from tars_settings.config import read_dotenv_files, resolve_config
 from tars_settings.fleet.credentials.credentials import save_operator_config
+from tars_settings.fleet.credentials.saved_keys import SavedKeys
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import colleague, new_signer, other_host, owned_fleet, report
 from tests.support.waiting import wait_until
@@ -165,3 +166,14 @@ def test_a_revocation_since_a_datetime_drops_what_was_pushed_later(owner: InMemo
         bob.push("api", {"rate": 666}, force=True)
     assert [lost.key for lost in owner.keys.revoke("bob", since=compromised_at)] == ["rate"]
     assert owner.values("api") == {}
+
+
+def test_a_per_service_key_does_not_replace_a_file_that_cannot_be_read(owner: InMemoryFleet) -> None:
+    file = owner.config.state_dir / "operator.env"
+    save_operator_config(owner.config)
+    content = file.read_text().encode("utf-16")
+    file.write_bytes(content)
+    keys = SavedKeys(replace(owner.config, fleet_key=handed_out(owner, "app")))
+    with pytest.raises(StorageError, match="Save it as UTF-8"):
+        keys.save(writer_key=new_signer())
+    assert file.read_bytes() == content
