@@ -11,12 +11,11 @@ from tars_settings.cli.terminal.table import Column
 from tars_settings.durations import format_duration
 from tars_settings.fleet.admin import Replacement
 from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_reason, format_user
-from tars_settings.fleet.history import PastPush, find_open, for_all_at
-from tars_settings.fleet.push import Changes, WorkerKey
+from tars_settings.fleet.history import PastPush, for_all_at
+from tars_settings.fleet.push import WorkerKey
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value, format_worker
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
@@ -224,20 +223,6 @@ def format_temporary_values(snapshot: FleetSnapshot, values: Sequence[Mapping[st
     table = Table(("TEMPORARY OVERRIDE", "KEY", "VALUE", "EXPIRES IN", "BY", "REASON"), rows)
     commands = dict.fromkeys(f"tars-settings rollback {value['scope']} {value['epoch']}" for value in values)
     return [table, f"To cancel now, run: {'; '.join(commands)}"] if values else []
-
-
-def describe_rollout_conflicts(snapshot: FleetSnapshot, scope: str, changes: Changes) -> list[str]:
-    """Return a warning for each rollout that is testing one of a push's keys on some of its workers."""
-    keys, stages = KeySet(changes.keys), set[tuple[str, int]]()
-    for related in snapshot.scopes(scope):
-        for value in snapshot.assignments(related):
-            if is_canary(value) and keys.overlaps(value.key):
-                stages.add((value.scope, value.epoch))
-    # Return early, because `snapshot.rollouts` reads the whole history, which is slow.
-    if not stages:
-        return []
-    rollouts = [rollout for rollout in snapshot.rollouts(scope) if not stages.isdisjoint(rollout.pushes)]
-    return [other.warning for other in find_open(snapshot.pushes, rollouts)]
 
 
 def format_callbacks(calls: Sequence[WorkerKey]) -> str:

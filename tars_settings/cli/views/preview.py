@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from tars_settings.cli.command import is_json
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
-from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
+from tars_settings.cli.views.common import impact_lines
 from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.display import Difference, format_key
 from tars_settings.fleet.fleet import Fleet
@@ -43,8 +43,7 @@ def _preview(fleet: Fleet, plan: PlannedPush, snapshot: FleetSnapshot, after: Fl
     # Only --json prints the whole values. Skip them otherwise, because finding them can take a query to a worker.
     changes = _whole_values(fleet, snapshot, after, plan) if is_json() else []
     data = {"scope": scope, "changes": changes, **to_builtins(effects)}
-    conflicts = describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan))
-    return Result(data, lines, [*plan.objections, *conflicts])
+    return Result(data, lines, plan.objections)
 
 
 def format_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Line]:
