@@ -105,7 +105,7 @@ function namesIn(key) {
   }
 }
 
-// Return whether a key exists only for older versions (K2). The others are the keys of the same delta.
+// Return whether a key is a marker, which changes no setting (K2). The others are the keys of the same delta.
 const pathOf = key => JSON.stringify(namesIn(key))
 const isMarker = (key, value, others) => /^_entry\.[^.]+(\.[A-Za-z]\w*)*$/.test(key) || (value === undefined &&
   key.startsWith('_entry.') && others.some(other => !other.startsWith('_entry.') && pathOf(other) === pathOf(key)))

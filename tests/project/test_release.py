@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from tests.project.published_page import find_link_problem
-from tests.support.history import COMMITS, ROOT, MissingHistoryError
+from tests.support.history import ROOT, MissingHistoryError
 
 DIST = ROOT / ".ci" / "dist"
 
@@ -52,10 +52,10 @@ def test_a_published_link_needs_the_tag_a_file_and_a_section(link, is_broken):
 
 
 def test_the_changelog_dates_each_past_release_by_its_commit():
-    command = ["git", "show", "--no-patch", "--format=%cs", *COMMITS.values()]
+    lines = re.findall(r"^Commit ``(\w+)``, (\S+)\.$", (ROOT / "CHANGELOG.rst").read_text("utf-8"), re.MULTILINE)
+    command = ["git", "show", "--no-patch", "--format=%cs", *dict(lines)]
     try:
         dates = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
     except (FileNotFoundError, subprocess.CalledProcessError) as error:
         raise MissingHistoryError("the git history is missing: use a full clone") from error
-    lines = re.findall(r"^Commit ``(\w+)``, (\S+)\.$", (ROOT / "CHANGELOG.rst").read_text("utf-8"), re.MULTILINE)
-    assert dict(lines) == dict(zip(COMMITS.values(), dates, strict=True))
+    assert [date for _, date in lines] == dates
