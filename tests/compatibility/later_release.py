@@ -71,10 +71,10 @@ class LaterRelease:
         return ben
 
     def add_messages(self) -> list[str]:
-        """Publish a push to a group, a status, and messages that nobody knows today. Return the topics of the last."""
-        group = {"scope": f"{SCOPE}@berlin", "trust": 1, "complete_since": 0, "deltas": []}
+        """Publish a push to an empty group, a status, and messages that nobody knows. Return the topics of the last."""
+        group = {"scope": f"{SCOPE}@hamburg", "trust": 1, "complete_since": 0, "deltas": []}
         group["deltas"] = [{"epoch": 1, "at": 1, "set": {"language": "xx"}}]
-        topic = self.topics.journal(f"{SCOPE}@berlin", self.ann.key_id)
+        topic = self.topics.journal(f"{SCOPE}@hamburg", self.ann.key_id)
         self.publish(topic, self.sign("journal", group, self.ann))
         status = {"state": "resting", "at": int(time.time()), "mood": {"is": "good"}}
         self.publish(self.topics.status("tts-worker", "garage"), json.dumps(status))

@@ -2,14 +2,16 @@
 
 import subprocess
 
-from tests.compatibility.releases import on_releases
+import pytest
+
+from tests.compatibility.released_fleet import archive_of
 from tests.support.command_line import Person
 from tests.support.cut_links import CutLink
 from tests.support.servers import serve
 from tests.support.waiting import wait_until
 
 
-@on_releases(["0.12.0"])
+@pytest.mark.parametrize(("old", "fleet"), [("0.12.0", archive_of("0.12.0"))], indirect=True, ids=["0.12.0"])
 def test_the_backup_of_an_interrupted_revocation_imports(old, fleet):
     link = CutLink(fleet.broker)
     link.writes_left = 1  # The trust document.

@@ -1,4 +1,4 @@
-"""Old and new versions on one host read each other's pins of the kill switch, and records of instance names."""
+"""The kill switch's pins and the records of instance names survive an upgrade, and a return to the last release."""
 
 import subprocess
 import sys
@@ -6,12 +6,15 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import on_releases, releases_since
+from tests.compatibility.released_fleet import ReleasedFleet, archive_of, releases_since
 from tests.support.old_release import OldRelease
 
-each_version = on_releases(releases_since("0.17.0"))
-before_the_fixes = on_releases(["0.17.0"])
+
+def stored_by(*versions: str) -> pytest.MarkDecorator:
+    """Return a mark that runs a test with each of these releases, in the fleet that it left behind."""
+    parameters = [pytest.param(version, archive_of(version), id=version) for version in versions]
+    return pytest.mark.parametrize(("old", "fleet"), parameters, indirect=True)
+
 
 PROGRAM = """
 import socket, sys
@@ -47,41 +50,53 @@ def push(fleet: ReleasedFleet, name: str, rate: int) -> None:
     fleet.ann.type("push", f"app@{name}", f"rate={rate}", "--force")
 
 
-@before_the_fixes
-@pytest.mark.parametrize(("writer", "reader", "blue_rate"), [("new", "old", 5), ("old", "new", 1)])
-def test_a_frozen_worker_keeps_its_pinned_values_under_the_other_version(
-    fleet: ReleasedFleet, run: Run, writer: str, reader: str, blue_rate: int
-) -> None:
-    """The old version pins only the groups of the first frozen process."""
+def pin_and_push(fleet: ReleasedFleet, run: Run, version: str) -> None:
+    """Let a frozen worker pin its values, and another worker of its host receive a later push."""
     push(fleet, "blue", 5)
     push(fleet, "green", 6)
-    assert run(writer, GROUPS="blue,green") == 6
-    assert run(writer, GROUPS="green", FOLLOW="no") == 6
+    assert run(version, GROUPS="blue,green") == 6
+    assert run(version, GROUPS="green", FOLLOW="no") == 6
     push(fleet, "green", 7)
-    assert run(writer, GROUPS="green", INSTANCE="second") == 7
+    assert run(version, GROUPS="green", INSTANCE="second") == 7
+
+
+@pytest.mark.parametrize(("writer", "reader"), [("new", "old"), ("old", "new")])
+def test_a_frozen_worker_keeps_its_pinned_values_under_the_other_release(
+    fleet: ReleasedFleet, run: Run, writer: str, reader: str
+) -> None:
+    pin_and_push(fleet, run, writer)
     assert run(reader, GROUPS="green", FOLLOW="no") == 6
-    assert run(reader, GROUPS="blue", FOLLOW="no") == blue_rate
+    assert run(reader, GROUPS="blue", FOLLOW="no") == 5
     assert run(reader, FOLLOW="no") == 1
 
 
-@each_version
-def test_the_old_version_adopts_no_name_that_was_chosen_under_the_new_one(fleet: ReleasedFleet, run: Run) -> None:
+@stored_by("0.17.0")
+def test_a_pin_with_only_the_groups_of_the_first_frozen_process_is_kept(fleet: ReleasedFleet, run: Run) -> None:
+    pin_and_push(fleet, run, "old")
+    assert run("new", GROUPS="green", FOLLOW="no") == 6
+    assert run("new", GROUPS="blue", FOLLOW="no") == 1
+    assert run("new", FOLLOW="no") == 1
+
+
+def test_the_last_release_adopts_no_name_that_was_chosen_under_this_one(fleet: ReleasedFleet, run: Run) -> None:
     push(fleet, "web1-canary", 9)
     assert run("new", INSTANCE="web1-canary") == 9
     assert run("old", INSTANCE="web1-canary") == 9
     assert run("old") == 1
 
 
-@each_version
-@pytest.mark.parametrize(("writer", "reader"), [("new", "old"), ("old", "new")])
-def test_a_worker_keeps_its_name_in_another_domain_under_the_other_version(
-    fleet: ReleasedFleet, run: Run, writer: str, reader: str
-) -> None:
+@stored_by(*releases_since("0.17.0"))
+def test_a_worker_keeps_its_name_in_another_domain_after_an_upgrade(fleet: ReleasedFleet, run: Run) -> None:
     push(fleet, "web1-lan", 9)
-    assert [run(writer, "web1.lan"), run(reader, "web1.home")] == [9, 9]
+    assert [run("old", "web1.lan"), run("new", "web1.home")] == [9, 9]
 
 
-@before_the_fixes
+def test_a_worker_keeps_its_name_in_another_domain_after_a_downgrade(fleet: ReleasedFleet, run: Run) -> None:
+    push(fleet, "web1-lan", 9)
+    assert [run("new", "web1.lan"), run("old", "web1.home")] == [9, 9]
+
+
+@stored_by("0.17.0")
 @pytest.mark.parametrize("has_record", [True, False])
 def test_an_upgrade_does_not_rename_a_worker_that_has_adopted_a_chosen_name(
     fleet: ReleasedFleet, run: Run, has_record: bool

@@ -51,7 +51,7 @@ class Swap:
 def reuses_ignored_epoch(swap: Swap) -> bool:
     """Return whether a push reuses an epoch of its writer that is too high to count (W1, step 4).
 
-    This is not a method, because an earlier release in a mixed fleet brings its own `Swap` class.
+    This is not a method, because the last release in a mixed fleet brings its own `Swap` class.
     """
     own_epochs = {assignment.epoch for assignment in swap.known if assignment.writer_id == swap.writer_id}
     return swap.delta.epoch > FREE_EPOCHS + MAX_EPOCH_GAP and swap.delta.epoch in own_epochs

@@ -25,9 +25,12 @@ COMMITS = {
     "0.18.0": "6b28681",
     "0.19.0": "d3d2c9f",
     "0.20.0": "e8a5ee4",
+    "0.21.0": "71e32e5",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
+LAST_RELEASE = VERSIONS[-1]
+"""The only release that shares a fleet with today's code. The others matter only for the data that they stored."""
 
 
 class MissingHistoryError(LookupError):

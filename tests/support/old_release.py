@@ -1,6 +1,6 @@
 """An earlier release beside today's. Its source comes from git, its libraries are those of this environment.
 
-old = extract_release(directory, "0.1.0")
+old = extract_release(directory, LAST_RELEASE)
 old.type(ann, "push", "stt-worker", "language=de")      # as `ann.type(...)`, with the old release on Ann's computer
 with old.start_worker(SttSettings, environment) as worker:
     worker.settings                                     # {"language": "de", "vad_threshold": 0.5, ...}
@@ -32,9 +32,6 @@ model = runpy.run_path(path)[name]
 print(model().model_dump_json(), flush=True)
 with join(model) as live:
     for request in sys.stdin:
-        if subject := request.strip():
-            with live.track(subject):
-                pass
         print(live.current.model_dump_json(), flush=True)
 """
 
@@ -118,15 +115,8 @@ class OldWorker:
     @property
     def settings(self) -> dict[str, Any]:
         """The settings at this moment."""
-        return self._request("")
-
-    def work(self) -> None:
-        """Count one successful request."""
-        self._request("requests")
-
-    def _request(self, subject: str) -> dict[str, Any]:
         assert self._process.stdin
-        self._process.stdin.write(f"{subject}\n")
+        self._process.stdin.write("\n")
         self._process.stdin.flush()
         return self._read()
 

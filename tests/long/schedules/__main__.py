@@ -6,7 +6,7 @@ Each seed runs every scenario once, with a broker of its own. To repeat a failur
 
 To check a release, put its package first on the path. `-P` keeps the working directory from coming before it::
 
-    mkdir /tmp/release && git archive d3d2c9f tars_settings | tar x -C /tmp/release
+    mkdir /tmp/release && git archive 71e32e5 tars_settings | tar x -C /tmp/release
     PYTHONPATH=/tmp/release:. python -P -m tests.long.schedules
 """
 
