@@ -55,7 +55,7 @@ def test_reads_after_close_return_the_last_state(tars_fleet: InMemoryFleet, kind
 def test_using_the_broker_after_close_raises(tars_fleet: InMemoryFleet, use: Callable[[Fleet], object]) -> None:
     with Fleet() as fleet:
         fleet.push("app", {"rate": 2}, force=True)
-    with pytest.raises(BrokerError, match="this fleet is closed"):  # What programs for 0.4.0 catch.
+    with pytest.raises(BrokerError, match="this fleet is closed"):
         use(fleet)
 
 

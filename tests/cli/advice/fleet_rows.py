@@ -50,9 +50,16 @@ def worker_with_a_rotated_key(scene: Scene) -> Steps:
     scene.restart(live, **new_key)
 
 
+@row("old version", "runs tars-settings 0.20.0, which is too old", "upgrade it")
+def old_release(scene: Scene) -> Steps:
+    invent_worker(scene.ann.fleet, scene.broker, "kitchen", Status("ready", release="0.20.0"))
+    yield
+    scene.join()
+
+
 @row("old key", "has an old fleet key", "set TARS_SETTINGS_FLEET_KEY to the new one, and restart it")
-def old_version_with_a_rotated_key(scene: Scene) -> Steps:
-    """Version 0.1.0 does not notice the rotation."""
+def another_client_with_a_rotated_key(scene: Scene) -> Steps:
+    """The protocol does not require a worker to notice the rotation."""
     invent_worker(scene.ann.fleet, scene.broker, "kitchen", Status("ready"))
     new_key = _rotate_fleet_key(scene)
     yield
