@@ -99,7 +99,7 @@ def test_a_backup_without_a_valid_trust_document_is_rejected(tars_fleet: InMemor
     for backup, message in [
         ([journal], "^this export belongs to another fleet"),
         ([journal, trust.replace(b"new fleet", b"old fleet")], "^line 2, [^;]* was modified[^;]*$"),
-        ([b"x"] * 4, "^line 1 [^;]*; line 2 [^;]*; line 3 [^;]*$"),
+        ([b"x"] * 4, "^line 1 is not part of a tars-settings export$"),
     ]:
         with pytest.raises(ConfigurationError, match=message):
             other_host(tars_fleet, "new", backup).open()
