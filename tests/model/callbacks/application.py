@@ -119,6 +119,7 @@ class Host:
 
     def __post_init__(self):
         self.name = f"app@{self.instance}"
+        self.scopes = {"_all", "app", self.name, *(f"app@{group}" for group in self.groups)}
         self.live = None
         self.loaders = {}
 

@@ -146,7 +146,10 @@ class History:
         self._settle()
         if (scope, epoch) not in self.pushes:  # A repeated push has the revision of the first.
             stored = next(push for push in self.fleet.history(scope) if push.epoch == epoch)
-            self.pushes[scope, epoch] = Push(stored, self.hosts.values())
+            new = Push(stored, self.hosts.values())
+            for earlier in self.pushes.values():
+                earlier.later_pushes.append(new)
+            self.pushes[scope, epoch] = new
         return self.pushes[scope, epoch]
 
     def _check(self, push, result):

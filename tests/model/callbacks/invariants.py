@@ -1,6 +1,6 @@
 """What the result of a push may say, given what the callbacks have really loaded. Deviations may be *excused*."""
 
-from tests.model.callbacks.limits import find_limit_of_applied, find_limit_of_failure
+from tests.model.callbacks.limits import find_limit_of_failure
 
 
 def check_result(push, result, host, excused):
@@ -16,8 +16,7 @@ def check_result(push, result, host, excused):
             assert loader.running, f"running without a call: {case}"
         if name in failed:
             _check_failure(push, host, loader, excused)
-        is_excused = find_limit_of_applied(push, host) in excused
-        if host.name in result.applied and name not in running and not is_excused:
+        if host.name in result.applied and name not in running:
             _check_loaded(push, host, loader)
 
 
@@ -39,7 +38,7 @@ def check_command(push, exit_code, report, hosts):
 
 def _check_loaded(push, host, loader):
     case = _describe(push, host, loader)
-    for key in sorted(push.held_keys(host).intersection(loader.keys)):
+    for key in sorted(push.owed_keys(host).intersection(loader.keys)):
         assert loader.loaded.get(key) == host.values[key], f"applied, but not loaded: {case}"
         if loader.running:
             assert loader.running.values[key] == host.values[key], f"applied, but another value is loading: {case}"

@@ -11,7 +11,8 @@ class Push:
         self.keys = {*stored.values, *stored.unset}
         self.is_cancellation = stored.for_s == CANCEL_TTL_S
         """Whether it only ends temporary overrides. Workers never use its values."""
-        self.has_unset = bool(stored.unset)
+        self.removed = self.keys if self.is_cancellation else set(stored.unset)
+        self.later_pushes = []
         self.is_temporary = stored.for_s > CANCEL_TTL_S
         self.has_expired = False
         self.values = {}
@@ -44,6 +45,14 @@ class Push:
         if self.has_expired:
             return set()
         return {key for key, value in self.values[host.name].items() if host.values[key] == value}
+
+    def owed_keys(self, host):
+        """Return the held keys that must be loaded. A removed key that a later push sets is owed by that push."""
+        keys = self.held_keys(host)
+        for later in self.later_pushes:
+            if later.scope in host.scopes and not later.has_expired:
+                keys -= self.removed & (later.keys - later.removed)
+        return keys
 
     def watched_values(self, host, loader):
         return {key: value for key, value in self.values[host.name].items() if key in loader.keys}

@@ -30,9 +30,25 @@ SCENARIOS = {
     "two failures in a row": [PUSH, FAIL, ("push", "app", {"voice": "b"}), FAIL],
     "a cancellation that needs no call": [PUSH, FAIL, TEMPORARY_PUSH, ("roll_back", "app")],
     "a push of the default during its first load": [("restart", "attic"), ("push", "app", {"model": "a"}), FAIL],
+    "a restart after a cancellation": [TEMPORARY_PUSH, ("roll_back", "app"), LOAD, ("restart", "attic"), FAIL],
+    "a value that an unset has left returns": [
+        PUSH,
+        ("unset", "app", "model"),
+        ("push", "_all", {"model": "c"}, TTL_S),
+        LOAD,
+        ("expire",),
+        FAIL,
+    ],
+    "a failure after an unrelated unset": [
+        ("push", "app@attic", {"model": "c"}),
+        ("unset", "app@attic", "model"),
+        LOAD,
+        PUSH,
+        ("restart", "attic"),
+        FAIL,
+    ],
 }
 LIMITS = {
-    Limit.REMOVAL: [TEMPORARY_PUSH, ("roll_back", "app"), LOAD, ("restart", "attic")],
     Limit.SUPERSEDED: [PUSH, ("push", "app", {"model": "c"}), ("push", "app", {"model": "a"}), FAIL],
 }
 
@@ -52,5 +68,5 @@ def test_results_are_true_without_an_excuse(name):
 def test_each_limit_is_needed(limit):
     """Once the library is right in such a case, delete the limit, and move its history to `SCENARIOS`."""
     play(LIMITS[limit], excused={limit})
-    with pytest.raises(AssertionError, match=r"applied, but|failed for another value"):
+    with pytest.raises(AssertionError, match="failed for another value"):
         play(LIMITS[limit], excused=set(Limit) - {limit})
