@@ -133,7 +133,7 @@ def test_an_offer_to_roll_back_needs_a_yes(office: Office, key: str) -> None:
 def test_an_empty_secret_is_pushed_as_the_hint_says(office: Office) -> None:
     push_values(office)
     assert "use api_key=" in office.ann.type_on_terminal("push", "stt-worker", "api_key", answers={"(hidden)": ENTER})
-    office.ann.type("push", "stt-worker", "api_key=")
+    office.ann.type("push", "stt-worker", "api_key=", "--no-strict")
     assert not office.kitchen.current.api_key
 
 

@@ -169,6 +169,7 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
         ({"applied": (), "offline": ("a@dark",)}, False),
         ({"refused": (WorkerKey("a@old", "rate"),)}, False),
         ({"failed": (WorkerKey("a@broken", ""),)}, False),
+        ({"running": (WorkerKey("a@loading", ""),)}, False),
         ({"is_stored": False}, False),
     ],
 )

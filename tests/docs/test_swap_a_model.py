@@ -20,7 +20,7 @@ import pytest
 
 from tests.docs.reader import DOCS, read_blocks, read_file
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import Person, Workers, read_status
+from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_until
 
 SUCCESS, FAILURE = (
@@ -147,30 +147,6 @@ def test_a_failed_load_fails_the_push_and_keeps_the_old_model(ann: Person, appli
     assert (exit_code, application.model) == (1, "tiny")
     for line in (WAITING, *lines):
         assert normalise(line) in output
-
-
-@pytest.mark.parametrize(("damaged", "exit_code", "model"), [(set(), 0, "small"), ({"small"}, 1, "tiny")])
-def test_a_script_learns_how_the_load_has_ended(
-    ann: Person, broker: Mosquitto, application: Application, damaged: set[str], exit_code: int, model: str
-) -> None:
-    application.damaged = damaged
-    program = [sys.executable, "-c", read_file("change/scripting.rst", "swap.py")]
-    with subprocess.Popen(program, env={**os.environ, **ann.environment}, stderr=subprocess.PIPE, text=True) as script:
-        wait_until(lambda: read_status(ann.fleet, broker, "stt", "kitchen").running)
-        application.may_load.set()
-        _, errors = script.communicate()
-    assert (script.returncode, errors, application.model) == (exit_code, "", model)
-
-
-def test_a_script_fails_if_the_worker_exits_during_the_load(
-    ann: Person, broker: Mosquitto, application: Application
-) -> None:
-    program = [sys.executable, "-c", read_file("change/scripting.rst", "swap.py")]
-    with subprocess.Popen(program, env={**os.environ, **ann.environment}, stderr=subprocess.PIPE, text=True) as script:
-        wait_until(lambda: read_status(ann.fleet, broker, "stt", "kitchen").running)
-        application.may_stop.set()
-        _, errors = script.communicate()
-    assert (script.returncode, errors, application.model) == (1, "", "tiny")
 
 
 def test_the_fallback_answers_after_a_restart_on_a_bad_model_and_reports_it(

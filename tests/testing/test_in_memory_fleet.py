@@ -121,3 +121,16 @@ def test_nothing_remains(monkeypatch: pytest.MonkeyPatch) -> None:
     wait_until(lambda: threads.issuperset(threading.enumerate()))
     assert not directory.exists()
     assert live.current.vad_threshold == 0.6
+
+
+def test_a_push_before_any_worker_needs_no_option_although_pushes_are_strict(tars_fleet):
+    class Mailer(Settings, service="mailer"):
+        password: SecretStr
+
+    with pytest.raises(PushError):
+        tars_fleet.push("mailer", {"password": "sesame"}, strict=True)
+    tars_fleet.push("mailer", {"password": "sesame"})
+    live = tars_fleet.join(Mailer)
+    with pytest.raises(PushError, match="erases it"):
+        tars_fleet.push("mailer", {"password": ""})
+    assert live.current.password.get_secret_value() == "sesame"

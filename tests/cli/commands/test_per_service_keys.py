@@ -83,9 +83,9 @@ def test_a_revocation_warns_that_its_list_is_incomplete_and_blames_no_worker(
 
 def test_a_push_to_all_warns_that_other_services_are_not_checked(ann: Person, shell: Person, join: Join) -> None:
     kitchen, warning = join("kitchen"), "workers of other services are not checked"
-    assert warning in json.dumps(shell.read("push", "_all", "log_level=DEBUG", "--strict")["cautions"])
+    assert warning in json.dumps(shell.read("push", "_all", "log_level=DEBUG", "--no-strict")["cautions"])
     assert kitchen.current.log_level == "DEBUG"
-    assert warning in shell.type("unset", "_all", "log_level")
+    assert warning in shell.type("unset", "_all", "log_level", "--no-strict")
     assert warning not in shell.type("push", "stt-worker", "log_level=DEBUG")
     assert warning not in ann.type("push", "_all", "log_level=WARNING")
 

@@ -12,6 +12,7 @@ from tars_settings import Fleet, Settings
 from tars_settings.protocol.status import Refusal, Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, invent_worker
+from tests.support.held_callbacks import without_callback_wait
 from tests.support.invented_reports import report_as
 from tests.support.runtimes import SetRuntime
 from tests.support.speech_worker import Loader, Speech
@@ -63,7 +64,7 @@ def board(ann: Person, join: Join, broker: Mosquitto, set_runtime: SetRuntime) -
     with patch.dict(os.environ, ann.environment):
         fleet = Fleet()
     with fleet:
-        yield Board(loader, fleet)
+        yield Board(loader, without_callback_wait(fleet))
     loader.stop_holding()
 
 

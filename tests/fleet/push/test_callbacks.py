@@ -13,7 +13,7 @@ def test_a_process_that_has_reconnected_was_not_interrupted():
     loading = Worker("stt", "board", Status("ready", run="1", running=(Refusal("stt", 1, message=LOAD.message),)))
     lost = Departure(0.0, loading, is_clean=False, is_host_online=False)
     assert find_calls("stt", 1, [], [lost]).interrupted == (LOAD,)
-    assert find_calls("stt", 1, [loading], [lost]) == ((), (LOAD,), ())
+    assert find_calls("stt", 1, [loading], [lost]) == ((), (LOAD,), (), set())
 
 
 def test_a_callback_stays_running_while_its_worker_is_not_heard():

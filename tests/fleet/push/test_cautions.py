@@ -1,4 +1,4 @@
-"""Every way to push gives the same warnings, and a strict push refuses to lose anything."""
+"""What counts as a loss, and the warnings of files, the editor and the review. See also `test_mistakes.py`."""
 
 import json
 import shlex
@@ -48,24 +48,17 @@ def post(ann, route, values, **options):
 
 
 @pytest.mark.parametrize("warning", WARNINGS)
-@pytest.mark.parametrize("way", ["push", "apply", "edit", "review", "masked review", "HTTP", "Python"])
+@pytest.mark.parametrize("way", ["apply", "edit", "review", "masked review"])
 def test_each_way_to_push_warns_once(ann, tmp_path, monkeypatch, way, warning):
     key, value = WARNINGS[warning]
-    if way == "push":
-        output = ann.type("push", "app", f"{key}:={json.dumps(value)}")
-    elif way == "apply":
+    if way == "apply":
         (tmp_path / "fleet.json").write_text(json.dumps({"app": {key: value}}))
-        output = ann.type("apply", "fleet.json")
+        output = ann.type("apply", "fleet.json", "--no-strict")
     elif way == "edit":
         line = f"{key} = {value if isinstance(value, str) else json.dumps(value)}"
         editor = f"import pathlib, sys; pathlib.Path(sys.argv[1]).write_text({line!r})"
         monkeypatch.setenv("VISUAL", shlex.join([sys.executable, "-c", editor]))
-        output = ann.type("edit", "app")
-    elif way == "HTTP":
-        output = " ".join(post(ann, "push", {key: value})["warnings"])
-    elif way == "Python":
-        with open_fleet(ann) as fleet:
-            output = " ".join(fleet.push("app", {key: value}).warnings)
+        output = ann.type("edit", "app", "--no-strict")
     else:
         output = json.dumps(post(ann, "preview", {key: value}, reveal_secrets=way == "review")["caveats"])
     assert output.count(warning) == 1
@@ -73,10 +66,10 @@ def test_each_way_to_push_warns_once(ann, tmp_path, monkeypatch, way, warning):
 
 
 def test_a_temporary_value_an_unset_and_a_rollback_erase_nothing(ann, live):
-    assert "erases" not in ann.type("push", "app", "password=", "--for", "1h", "--strict")
+    assert "erases" not in ann.type("push", "app", "password=", "--for", "1h")
     assert "erases" not in ann.type("unset", "app", "api_key")
-    ann.type("push", "app", "api_key=", "--strict")
-    ann.type("push", "app", "api_key=new", "--strict")
+    ann.type("push", "app", "api_key=")
+    ann.type("push", "app", "api_key=new")
     assert "erases" not in ann.type("rollback", "app")
     assert live.current.api_key == ""
 
@@ -95,7 +88,7 @@ def test_a_temporary_value_an_unset_and_a_rollback_erase_nothing(ann, live):
 )
 def test_a_strict_push_changes_nothing(ann, live, arguments):
     before = live.current
-    assert "--force" in ann.type("push", "app", "rate=2", *arguments.split(), "--strict", exit_code=1)
+    assert "--no-strict" in ann.type("push", "app", "rate=2", *arguments.split(), exit_code=1)
     assert live.current == before
 
 
@@ -106,33 +99,33 @@ def test_a_strict_push_changes_nothing(ann, live, arguments):
 def test_a_strict_apply_changes_no_scope(ann, live, tmp_path, section, options):
     before = live.current
     (tmp_path / "fleet.yaml").write_text(f"_all: {{rate: 2}}\napp: {section}")
-    assert "--force" in ann.type("apply", "fleet.yaml", "--strict", *options, exit_code=1)
+    assert "--no-strict" in ann.type("apply", "fleet.yaml", *options, exit_code=1)
     assert live.current == before
 
 
 def test_a_temporary_value_does_not_hide_the_secret_below_it(ann):
     ann.type("push", "app", "password=", "--for", "1h")
-    assert "erases it" in ann.type("push", "app", "password=", "--strict", exit_code=1)
+    assert "erases it" in ann.type("push", "app", "password=", exit_code=1)
 
 
 def test_force_overrides_strict(ann, live, tmp_path):
-    assert "erases it" in ann.type("push", "app", "api_key=", "--strict", "--force")
+    assert "erases it" in ann.type("push", "app", "api_key=", "--force")
     (tmp_path / "fleet.yaml").write_text("app: {}")
-    assert "--prune erases it" in ann.type("apply", "fleet.yaml", "--prune", "--strict", "--force")
+    assert "--prune erases it" in ann.type("apply", "fleet.yaml", "--prune", "--force")
     assert (live.current.api_key, live.current.slack_webhook) == ("", "")
 
 
 def test_advice_and_an_earlier_misspelling_fail_no_strict_job(ann, live, tmp_path):
-    ann.type("push", "app", 'routes:=[{"prot":1}]')
+    ann.type("push", "app", 'routes:=[{"prot":1}]', "--no-strict")
     (tmp_path / "fleet.yaml").write_text(f"app: {{routes: [{{prot: 1}}], slack_webhook: '{HOOK}4'}}")
-    assert "has no field" in ann.type("apply", "fleet.yaml", "--strict")
+    assert "has no field" in ann.type("apply", "fleet.yaml")
     assert live.current.slack_webhook == f"{HOOK}4"
 
 
 def test_a_strict_push_from_python_raises_unless_it_is_forced(ann, live):
     with open_fleet(ann) as fleet:
-        with pytest.raises(PushError, match="force=True"):
-            fleet.push("app", {"password": SecretStr("")}, strict=True)
+        with pytest.raises(PushError, match="erases it"):
+            fleet.push("app", {"password": SecretStr("")})
         assert live.current.password.get_secret_value() == "sesame"
-        assert fleet.push("app", {"password": ""}, strict=True, force=True).cautions
+        assert fleet.push("app", {"password": ""}, force=True).cautions
     assert live.current.password.get_secret_value() == ""

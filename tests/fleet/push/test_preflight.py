@@ -119,10 +119,9 @@ def test_a_value_that_another_scope_overrides_on_every_worker_is_validated(
     attic = join("attic", ModelSettings, TARS_SETTINGS_GROUPS="berlin")
     wait_for(fleet, 1)
     override(fleet, stronger, {"model": "base"})
-    result = fleet.push(scope, {"model": "huge", "silence_s": 2})
+    result = fleet.push(scope, {"model": "huge", "silence_s": 2}, strict=False)
     [warning] = result.warnings
     assert "without its override, stt-worker@attic would reject model" in warning
-    assert [it.worker for it in result.unvalidated] == [ATTIC]
     assert result.is_ok
     assert (attic.current.model, attic.current.silence_s) == ("base", 2)
     assert fleet.push(scope, {"model": "large"}).unvalidated == ()

@@ -1,0 +1,11 @@
+"""Fixtures for the tests of callbacks."""
+
+import pytest
+
+from tests.support.held_callbacks import without_callback_wait
+
+
+@pytest.fixture
+def operator(operator):
+    """An operator whose pushes return while a test holds a callback."""
+    return without_callback_wait(operator)
