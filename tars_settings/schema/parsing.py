@@ -47,6 +47,10 @@ class Number(str):
         return int(self) if self.lstrip("+-").isdecimal() else float(self)
 
 
+class UnquotedKey(str):
+    """A key of a YAML mapping that is written as a number, a boolean or null. JSON has only strings as keys."""
+
+
 def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str, Any]:
     """Convert user-supplied strings, and values loaded from files, into the JSON values to push.
 
@@ -140,7 +144,8 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
         entries = {}
         for name, item in value.items():
             own_name, *_ = find_field_names(options, name)
-            entries[name] = parse_value(schemas_below(options, own_name) or untyped, item, has_parser=has_parser)
+            plain_name = str(name) if isinstance(name, UnquotedKey) else name
+            entries[plain_name] = parse_value(schemas_below(options, own_name) or untyped, item, has_parser=has_parser)
         return entries
     # The value may be a date or a time from a TOML file, which JSON needs as a string.
     return to_json(value)

@@ -62,6 +62,36 @@ def test_other_names_are_no_secrets(key: str) -> None:
     assert not has_secret_name(key)
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Authorization=Bearer hush",
+        "Authorization=Basic%20hush",
+        "team=a,x-api-key=hush",
+        "https://store.example/a?sv=1&sig=hush&se=2",
+        '{"user": "ann", "password": "hush"}',
+        r'{"client_secret":"a\"hush"}',
+    ],
+)
+def test_a_credential_that_a_text_names_is_masked(text: str) -> None:
+    masked = mask_passwords(text)
+    assert "hush" not in masked
+    assert masked.startswith(text[:10])
+    assert mask_passwords(masked) == masked
+
+
+@pytest.mark.parametrize(
+    "text", ["Ask for authorization: it is quick", "?config=a", '{"password": ""}', '"tokens": "5"']
+)
+def test_a_text_that_only_mentions_a_credential_is_shown(text: str) -> None:
+    assert mask_passwords(text) == text
+
+
+def test_the_value_of_a_pair_is_masked_by_the_name_beside_it() -> None:
+    pairs = [{"name": "DB_PASSWORD", "value": "hush"}, {"name": "DB_HOST", "value": "db"}]
+    assert mask_value(pairs, key="env") == [{"name": "DB_PASSWORD", "value": MASK}, pairs[1]]
+
+
 def test_names_inside_of_an_object_count_too() -> None:
     value = {
         "openai": {"key": "hush", "max_tokens": 5},

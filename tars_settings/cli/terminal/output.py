@@ -29,7 +29,7 @@ from tars_settings.text import plural, printable
 EXIT_DIFFERENT = 4
 """The exit code when `apply --dry-run` finds drift, or `check` finds a value that would be lost."""
 EXIT_UNVERIFIED = 5
-"""The exit code when `check` cannot verify a change."""
+"""The exit code when `check` cannot verify a change, or `get` cannot tell a value."""
 UNCHANGED = "Nothing was changed."
 """Printed whenever the user declines a prompt."""
 MAX_ROWS = 5_000

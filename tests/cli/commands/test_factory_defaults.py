@@ -51,15 +51,27 @@ def test_list_tells_empty_defaults_from_computed_ones(ann: Person, workers: Work
     }
 
 
-@pytest.mark.parametrize(
-    ("key", "note"),
-    [("tags", "is empty."), ("mirrors", "each worker computes it."), ("vault", "it is secret.")],
-)
-def test_get_prints_null_and_says_why(ann: Person, workers: Workers, key: str, note: str) -> None:
+@pytest.mark.parametrize(("key", "note"), [("mirrors", "each worker computes it."), ("vault", "it is secret.")])
+def test_get_fails_for_an_unknown_default_and_says_why(ann: Person, workers: Workers, key: str, note: str) -> None:
     workers.join("kitchen", App)
     result = ann.run("get", "app", key)
-    assert result.stdout == "null\n"
+    assert (result.exit_code, result.stdout) == (5, "null\n")
     assert note in result.stderr
+
+
+def test_get_prints_an_empty_default(ann: Person, workers: Workers) -> None:
+    workers.join("kitchen", App)
+    values = [ann.read("get", "app", key) for key in ("tags", "limits", "direct")]
+    assert values == [[], {}, {"direct.hops": []}]
+
+
+@pytest.mark.parametrize(("key", "expected"), [("mirrors", ["eu"]), ("relayed", {"relayed.hops": ["relay"]})])
+def test_get_names_the_query_that_tells_a_computed_default(
+    ann: Person, workers: Workers, key: str, expected: object
+) -> None:
+    workers.join("kitchen", App)
+    command = ann.type("get", "app", key, exit_code=5).partition("run: tars-settings ")[2]
+    assert ann.read(*command.splitlines()[0].replace("WORKER", "kitchen").split()) == expected
 
 
 def test_a_default_is_not_empty_if_one_class_computes_it(ann: Person, workers: Workers) -> None:

@@ -24,7 +24,7 @@ def test_every_apply_names_an_ignored_field_once(tars_fleet: InMemoryFleet, tmp_
     file.write_text("app: {tools: [{enabeld: false}]}")
     with join(AppSettings) as live:
         wait_for_worker(tars_fleet, "app")
-        for options in ([], [], ["--dry-run"]):
+        for options in (["--no-strict"], [], ["--dry-run"]):
             assert ann.type("apply", file, *options).count("no field 'enabeld'") == 1
             assert live.current.tools == [Tool(enabled=True)]
 

@@ -3,7 +3,7 @@
 import math
 from functools import reduce
 
-from tests.model.reference import UNSET, Entry, Scope, effective, look_up, overlaps, overlay, to_tree
+from tests.model.reference import UNSET, Entry, Scope, effective, look_up, overlay, to_tree
 
 
 class Ledger:
@@ -27,10 +27,6 @@ class Ledger:
     def sets_temporarily(self, scope, key):
         """Return whether a scope has a temporary value at or below a key."""
         return look_up(to_tree(self._temporary_entries(scope)), _to_key(key)) is not UNSET
-
-    def is_overridden_temporarily(self, scope, key):
-        """Return whether a scope has temporarily set or unset a key, a part of it, or an object around it."""
-        return overlaps(_to_key(key), *(entry.key for entry in self._temporary_entries(scope)))
 
     def _temporary_entries(self, scope):
         return [entry for entry in effective(self._scopes[scope].log, self.now) if entry.expires < math.inf]

@@ -7,7 +7,7 @@ from random import Random
 from tars_settings.testing import InMemoryFleet
 from tests.model.edits.application import Application
 from tests.model.edits.ledger import Ledger
-from tests.model.edits.limits import Limit, expected_push, find_limit
+from tests.model.edits.limits import find_limit
 from tests.model.edits.lines import KINDS, File
 from tests.model.edits.site import SCOPES, Push, Site
 from tests.model.reference import UNSET, flatten
@@ -62,7 +62,7 @@ class Trial:
 
         text = self._check_unchanged_file(scope)
         file = File(text, scope, self._application, self._ledger)
-        edits = [edit for edit in kind(file) if self._find_limit(edit) is not Limit.WHOLE_ENTRY]
+        edits = list(kind(file))
         if not edits:
             return
         of_field = [edit for edit in edits if edit.new.removeprefix("# ").startswith(field)]
@@ -78,9 +78,6 @@ class Trial:
             for name in self._ledger.tree([wider]):
                 self._push(Push(wider, name))
         self._compare_workers()
-
-    def _find_limit(self, edit):
-        return find_limit(edit, self._ledger, self._application.shape)
 
     def _choose_field(self):
         """Return a top-level field. One with more keys is more likely."""
@@ -123,11 +120,10 @@ class Trial:
         result = self._edited.edit(scope, edit.apply_to(text))
         is_published = self._edited.read_journals() != journals
         self.log += [f"edit {scope}", f"  - {edit.old.text if edit.old else ''}", f"  + {edit.new}", result.output]
-        push = expected_push(edit, self._find_limit(edit))
-        if push is None:
-            assert not is_published, "the edit must push nothing"
+        if find_limit(edit, self._ledger):
+            assert (result.exit_code, is_published) == (1, False), "the edit must be refused"
         else:
-            expected = self._run_equivalent(push)
+            expected = self._run_equivalent(edit.equivalent)
             assert result.exit_code == expected.exit_code, "the exit codes differ"
         self._compare_workers()
         return is_published
