@@ -107,4 +107,5 @@ def test_get_shows_a_workers_own_value_with_any_grant_that_covers_it(
     ann: Person, join: Join, grant: str, shown: str
 ) -> None:
     join("attic", TtsSettings, TARS_SETTINGS_GROUPS="berlin", TTS_VOICE="local")
-    assert add_operator(ann, "ben", grant).read("get", "tts-worker@attic", "voice") == shown
+    ben = add_operator(ann, "ben", grant)
+    assert ben.read("get", "tts-worker@attic", "voice", exit_code=0 if shown == "local" else 5) == shown

@@ -191,7 +191,7 @@ def test_an_item_can_be_added_beside_one_that_the_worker_masks(
     ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     live = join("gw01", MonitorSettings, MONITOR_DB_PASSWORD="postgres")
-    assert ann.read("get", "monitor@gw01", "checks") == [MASK, "redis"]
+    assert ann.read("get", "monitor@gw01", "checks", exit_code=5) == [MASK, "redis"]
     monkeypatch.setenv("VISUAL", """sed -i.old -e '/^# checks/s/]$/, "disk"]/' -e 's/^# checks/checks/'""")
     ann.type("edit", "monitor@gw01")
     assert live.current.checks == ["postgres", "redis", "disk"]
@@ -208,7 +208,7 @@ def test_no_editor_pushes_the_mask_of_a_worker(
     monkeypatch.setenv("VISUAL", f"sed -i.old 's/^# {key}/{key}/'")
     assert f"the value of {key} is masked" in ann.type("edit", "monitor@gw01", exit_code=1, stdin="n\n")
 
-    shown = ann.read("get", "monitor@gw01", key)
+    shown = ann.read("get", "monitor@gw01", key, exit_code=5)
     body = {"scope": "monitor@gw01", "texts": {key: shown if key == "driver" else json.dumps(shown)}}
     response = TestClient(create_app(tars_fleet, lambda request: "ann")).post("/api/push", json=body)
     assert "is masked" in response.json()["error"]

@@ -144,7 +144,7 @@ def test_a_value_in_all_stays_masked_if_only_another_service_declares_it_secret(
     join("front", DoorSettings)
     assert [value["value"] for value in ben.read("status", "tts-worker")["temporary_values"]] == [MASK]
     ann.type("push", "_all", "voice=hunter3")
-    assert ben.read("get", "tts-worker", "voice") == MASK
+    assert ben.read("get", "tts-worker", "voice", exit_code=5) == MASK
 
 
 @pytest.mark.parametrize("service", ["stt-worker", "unknown"])  # The second one makes it read the whole fleet.

@@ -199,7 +199,8 @@ def test_get_prints_one_entry(ann: Person, api: Join, scope: str) -> None:
         "rooms.hall": {"gain": 2, "name": None, "password": "**********"},
         "vault.a": "**********",
     }
-    assert {key: ann.read("get", scope, key) for key in expected} == expected
+    for key, value in expected.items():
+        assert ann.read("get", scope, key, exit_code=5 if "**********" in str(value) else 0) == value
     assert ann.type("get", scope, "levels.db") == "DEBUG\n"
     assert ann.read("get", scope, "vault.a", "--reveal") == "hush"
     assert "Did you mean levels.db?" in ann.type("get", scope, "levels.dbb", exit_code=1)

@@ -30,7 +30,7 @@ def test_a_field_is_null_until_a_push_creates_its_model(ann: Person, workers: Wo
     ann.type("push", "app", "auth.issuer=a")
     assert live.current.auth.required is True
     assert ann.type("get", "app", "auth.required") == "true\n"
-    assert "each worker computes it" in ann.type("get", "app", "auth.nonce")
+    assert "each worker computes it" in ann.type("get", "app", "auth.nonce", exit_code=5)
     assert 'auth.issuer: "a" → null (default)' in ann.type("rollback", "app", "--dry-run")
 
 

@@ -88,7 +88,7 @@ def test_a_rollback_keeps_a_restored_secret_masked(tars_fleet: InMemoryFleet, an
         json.dumps(ann.read("rollback", "api", "--dry-run")),
         repr(Routes(tars_fleet, reveal_secrets=False).plan("api", epoch)),
         ann.type("rollback", "api"),
-        ann.type("get", "api", "dsn"),
+        ann.type("get", "api", "dsn", exit_code=5),
         ann.type("history", "api"),
     ]
     assert live.current.dsn == "hunter2"

@@ -228,4 +228,4 @@ def test_get_warns_of_an_unknown_default_if_a_member_was_selected_under_an_alias
     live = tars_fleet.join(application(Speech, Speech()))
     tars_fleet.push("app", {"value": {"backend": {"kind": "cloud"}}})
     assert live.current.value.engine.model == "large"
-    assert "is not published" in ann.type("get", "app", "value.engine.model")
+    assert "is not published" in ann.type("get", "app", "value.engine.model", exit_code=5)
