@@ -148,7 +148,7 @@ def test_a_rollout_and_its_rollback_do_not_take_a_new_order_for_no_change(tars_f
     rollout = "push", "api", "--canary", "canary", "--bake", "1s"
     ann.type("push", "api", 'routes={"b":1}')
     assert "keep the order" not in ann.type(*rollout, 'routes={"b":1,"a":2}')
-    assert "keep the order of routes" in ann.type(*rollout, 'routes={"a":2,"b":1}')
+    assert "keep the order of routes" in ann.type(*rollout, 'routes={"a":2,"b":1}', "--no-strict")
     assert list(live.current.routes) == ["a", "b"]
     assert "No values changed" not in ann.type("rollback", "api")
     assert list(live.current.routes) == ["b", "a"]

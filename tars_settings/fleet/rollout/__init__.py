@@ -9,6 +9,7 @@ from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S, parse_groups, would_change
 from tars_settings.fleet.rollout.runner import RolloutResult
 from tars_settings.fleet.rollout.stage_work import format_work
+from tars_settings.fleet.rollout.untestable import find_untestable
 from tars_settings.fleet.rollout.verdict import StageWork, is_untested
 
 __all__ = [
@@ -17,6 +18,7 @@ __all__ = [
     "RolloutResult",
     "StageWork",
     "find_rollout",
+    "find_untestable",
     "format_work",
     "is_untested",
     "parse_groups",

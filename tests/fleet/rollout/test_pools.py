@@ -56,7 +56,9 @@ def roll_out(fleet, *during_bake):
             actions.pop(0)()
             fleet.settle()
 
-    result = fleet.roll_out("app", {"rate": 7}, canary=["canary"], bake_s=0, force=True, on_progress=on_progress)
+    # With these options, the only queries are those at the end of the bake time.
+    options = {"force": True, "require_work": False}
+    result = fleet.roll_out("app", {"rate": 7}, canary=["canary"], bake_s=0, on_progress=on_progress, **options)
     fleet.settle()
     assert other.current.rate == (1 if result.problems else 7)
     return [f"{note.worker} {note}" for note in result.problems]

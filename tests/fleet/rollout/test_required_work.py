@@ -1,4 +1,4 @@
-"""An untested stage fails with `require_work`, and otherwise passes, with a warning if its workers may count."""
+"""An untested stage fails if its workers count their work, unless `require_work` decides otherwise."""
 
 import threading
 from asyncio import CancelledError
@@ -83,7 +83,7 @@ def test_a_stage_without_a_success_is_rolled_back_and_gives_its_counts(tars_flee
     assert (canary.current.rate, other.current.rate) == (1, 1)
 
 
-@pytest.mark.parametrize("require_work", [False, True])
+@pytest.mark.parametrize("require_work", [False, True, None])
 def test_a_callback_that_outlasts_the_bake_leaves_a_busy_stage_untested(tars_fleet, canary, other, require_work):
     def serve_with_rare_errors():
         for number in range(100):
@@ -97,9 +97,36 @@ def test_a_callback_that_outlasts_the_bake_leaves_a_busy_stage_untested(tars_fle
         result = roll_out(tars_fleet, require_work=require_work, c1=serve_with_rare_errors)
     finally:
         is_loaded.set()
-    assert other.current.rate == (1 if require_work else 7)
-    (explanation,) = [str(result.error)] if require_work else result.warnings
-    assert "on_change callback" in explanation
+    assert other.current.rate == (7 if require_work is False else 1)
+    (explanation,) = [str(result.error)] if require_work is not False else result.warnings
+    assert ("has passed untested" if require_work is False else "on_change callback") in explanation
+
+
+def restart(fleet, live):
+    live.close()
+    fleet.join(Api, instance="c1")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_by_default_a_canary_that_counts_work_must_do_some(tars_fleet, canary, other, restarts):
+    succeed(canary)
+    result = roll_out(tars_fleet, require_work=None, c1=lambda: restarts and restart(tars_fleet, canary))
+    assert (result.is_ok, other.current.rate) == (False, 1)
+    for text in str(result.error), result.rollout.outcome:
+        assert text.endswith("pass --no-require-work or set require_work to false")
+
+
+def test_by_default_work_that_is_first_counted_during_the_stage_must_succeed(tars_fleet, canary, other):
+    assert not roll_out(tars_fleet, require_work=None, c1=lambda: hang(canary)).is_ok
+    assert other.current.rate == 1
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("before", [idle, probe])
+def test_by_default_a_canary_that_counts_no_work_passes(tars_fleet, canary, other, before, restarts):
+    before(canary)
+    assert roll_out(tars_fleet, require_work=None, c1=lambda: restarts and restart(tars_fleet, canary)).is_ok
+    assert other.current.rate == 7
 
 
 @pytest.mark.parametrize(("model", "cause"), [(Api, "none has arrived"), (ApiWithoutQueries, "queries turned off")])

@@ -111,6 +111,8 @@ class Application:
     children: list[Child] = field(default_factory=list)
     reactions: list[App] = field(default_factory=list)
     """The settings to which its present process has reacted."""
+    workers_with_counts: list[Live] = field(default_factory=list)
+    """The processes that have ever done work, including those that have ended."""
 
     def __repr__(self):
         return self.name
@@ -154,6 +156,11 @@ class Application:
     @property
     def processes(self):
         return [self.live, *(child.live for child in self.children)] if self.is_running else []
+
+    @property
+    def counts_work(self):
+        """Whether one of its running processes has done work, and would say so in a response."""
+        return self.takes_queries and any(live in self.workers_with_counts for live in self.processes)
 
     def read(self, key):
         """Return the value in the application's own object."""
@@ -214,12 +221,14 @@ class Application:
             self._start(fleet)
 
     def _work(self, *, has_failed):
+        self.workers_with_counts += self.processes
         for live in self.processes:
             with suppress(TimeoutError), live.track("requests"):
                 if has_failed:
                     raise TimeoutError
 
     def _react(self):
+        self.workers_with_counts.append(self.live)
         with self.live.track("requests"):
             self.reactions.append(self.live.current)
 

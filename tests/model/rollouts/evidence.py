@@ -38,6 +38,8 @@ class Evidence:
         self._work = defaultdict(Counter)
         """By process, the outcomes of its work with the value."""
         self._has_work_failed = False
+        self._counting = self._find_counting()
+        """The applications that counted their work just before the latest stage."""
         self._verdicts = {}
         """By group, the state of all stages so far when its bake time ended."""
 
@@ -76,7 +78,7 @@ class Evidence:
             if failed and (failed == total or 10 * (failed - 2) >= total):
                 verdict.objections.append(f"{failed} of {total} requests have failed in {group}")
                 self._has_work_failed = True
-            if self._requires_work and group == self._groups[-1] and not work[Fault.WORK_SUCCEEDS]:
+            if group == self._groups[-1] and not work[Fault.WORK_SUCCEEDS] and self._needs_work(group, holders):
                 verdict.objections.append(f"no request has succeeded in {group}")
                 self._has_work_failed = True
             for application in self._running(group):
@@ -87,11 +89,23 @@ class Evidence:
                 if len(application.children) < self._pool_sizes.get(application, 0):
                     verdict.objections.append(f"{application} has not replaced a child")
         self._verdicts[self._groups[-1]] = verdict
+        self._counting = self._find_counting()
+
+    def _find_counting(self):
+        return [it for it in self._applications if it.counts_work and it.is_responsive]
+
+    def _needs_work(self, group, holders):
+        if self._requires_work is not None:
+            return self._requires_work
+        has_counted = any(group in application.groups for application in self._counting)
+        return has_counted or any(holder.counts_work for holder in self._select_judged(group, holders))
+
+    def _select_judged(self, group, holders):
+        return [holder for holder in holders if holder.groups[0] == group] or holders
 
     def _add_up_work(self, group, holders):
-        added = [holder for holder in holders if holder.groups[0] == group]
         work = Counter()
-        for application in added or holders:
+        for application in self._select_judged(group, holders):
             work[Fault.WORK_SUCCEEDS] += sum(getattr(it, self._key) == self._value for it in application.reactions)
             for process in application.processes:
                 work += self._work[process]

@@ -66,6 +66,8 @@ def scripts(events, requests_until_kill=st.just(math.inf)):  # noqa: B008 - a st
         events=st.dictionaries(steps, events, max_size=3),
         requests_until_kill=requests_until_kill,
         force=st.booleans(),
+        # Once a canary has counted work, the default aborts most rollouts, which would leave few to complete.
+        requires_work=st.sampled_from([None, False]),
     )
 
 
@@ -104,7 +106,10 @@ class RolloutMachine(RuleBasedStateMachine):
     def roll_out_while_pools_change(self, script):
         self._roll_out(script)
 
-    @rule(script=scripts(st.builds(Faults, targets, work) | pool_faults), requires_work=st.booleans())
+    @rule(
+        script=scripts(st.builds(Faults, targets, work) | pool_faults),
+        requires_work=st.sampled_from([None, True, False]),
+    )
     @operation(read_revisions)
     def roll_out_with_work(self, script, requires_work):
         self._roll_out(replace(script, requires_work=requires_work))

@@ -63,6 +63,11 @@ FATAL = {
         OVERLAP,
         {WEST_BEGINS: hit("west-1", *[WORK] * 9), EAST_ENDS: hit("east-1", FAIL)},
     ),
+    "work stops with the stage": ({}, {WEST_ENDS: hit("east", WORK)}),
+    "work stops, and a restart erases the counts": (
+        {},
+        {WEST_ENDS: hit("east-1", WORK), EAST_BEGINS: hit("east-1", Fault.EXIT, Fault.RETURN)},
+    ),
     "conflicting push": ({}, {EAST_MIDDLE: Action.PUSH_SAME_KEY}),
     "rollback of a group": ({}, {EAST_MIDDLE: Action.ROLL_BACK_GROUP}),
     "abort by another operator": ({}, {EAST_ENDS: Action.ABORT}),
@@ -83,7 +88,11 @@ HARMLESS = {
     "recycling": (POOL, west_only({WEST_BEGINS: hit("west-1", *RECYCLE * 3, Fault.CHILD_HANDS_OVER)})),
     "pool restarts once": (POOL, west_only({WEST_BEGINS: hit("west-1", *RECYCLE, Fault.EXIT, Fault.RETURN)})),
     "two failed requests": ({}, Script(events={WEST_BEGINS: hit("west", WORK, FAIL), EAST_ENDS: hit("east", WORK)})),
-    "requests fail before the stage": ({}, Script(events={WEST_ENDS: hit("east", FAIL, FAIL)})),
+    "requests fail before the stage": (
+        {},
+        Script(events={WEST_ENDS: hit("east", FAIL, FAIL), EAST_ENDS: hit("east", WORK)}),
+    ),
+    "idle service": ({}, Script(events={WEST_ENDS: hit("east", WORK)}, requires_work=False)),
     "requests fail without the value": (
         {"west-1": Kind.OVERRIDES_LOCALLY},
         west_only({WEST_ENDS: hit("west-1", FAIL)}),

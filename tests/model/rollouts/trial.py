@@ -50,7 +50,7 @@ class Script:
     is_killed_after_promotion: bool = False
     """Whether the operator is killed between its push to the service and the end of the stages."""
     force: bool = False
-    requires_work: bool = False
+    requires_work: bool | None = None
 
 
 class OperatorKilled(BaseException):
