@@ -26,7 +26,7 @@ def test_a_passed_an_untested_and_a_failed_stage(tars_fleet, new_tab, monkeypatc
         return ping(*arguments)
 
     def roll_out(rate, canary):
-        body = {"scope": "api", "values": {"rate": rate}, "canary": canary, "bake_s": 0}
+        body = {"scope": "api", "values": {"rate": rate}, "canary": canary, "bake_s": 0, "require_work": False}
         httpx.post(f"{address}/api/rollout", json=body).raise_for_status()
 
     busy = tars_fleet.join(Api, instance="busy")

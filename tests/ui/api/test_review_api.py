@@ -106,10 +106,11 @@ def latest_push(ben: Fleet, scope: str) -> str:
             "",
         ),
         ({"texts": {"token": "open sesame", "name": "null"}}, "open sesame"),
+        ({"texts": {"greeting": f"@{__file__}"}}, ""),
         ({"texts": {"url": "amqp://ann:sesame@b"}}, "amqp://ann:sesame@b"),
         ({"texts": {"headers": '{"token@home": "sesame"}'}}, ""),
     ],
-    ids=["dict entries", "quoting", "secret", "password in a URL", "secret without a prompt"],
+    ids=["dict entries", "quoting", "secret", "like a file", "password in a URL", "secret without a prompt"],
 )
 def test_the_command_makes_the_same_push(fleet: BrokerFleet, ben: Fleet, body: dict[str, Any], secret: str) -> None:
     scope, preview = body.get("scope", "app"), post(ben, "preview", body)

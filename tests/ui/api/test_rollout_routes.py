@@ -116,9 +116,12 @@ def test_required_work_aborts_an_idle_stage(
     wait_for_limits(apps, 1, 1)
 
 
-def test_a_request_that_requires_work_gets_no_rollout_that_does_not(client: TestClient) -> None:
-    running = client.post("/api/rollout", json=REQUEST).json()
-    response = client.post("/api/rollout", json=REQUEST | {"require_work": True})
+@pytest.mark.parametrize(("first", "second"), [(None, True), (False, True), (False, None)])
+def test_a_request_that_requires_work_gets_no_rollout_that_does_not(
+    client: TestClient, first: bool | None, second: bool | None
+) -> None:
+    running = client.post("/api/rollout", json=REQUEST | {"require_work": first}).json()
+    response = client.post("/api/rollout", json=REQUEST | {"require_work": second})
     assert response.status_code == 400
     assert f"rollout {running['id']} is already running" in response.json()["error"]
 

@@ -74,21 +74,46 @@ def test_the_shortest_bake_is_two_minutes(tars_fleet: InMemoryFleet, address: st
     assert tab.get_by_label("Bake time").select_option(index=0) == ["120"]
 
 
-def test_the_checkbox_rolls_back_an_idle_canary_and_the_page_says_why(
+def skip_bake(route: Route) -> None:
+    route.continue_(post_data=route.request.post_data_json | {"bake_s": 0})
+
+
+def test_a_canary_without_its_usual_work_passes_only_as_an_idle_service(
     tars_fleet: InMemoryFleet, address: str, new_tab: Callable[[], Page]
 ) -> None:
-    def skip_bake(route: Route) -> None:
-        route.continue_(post_data=route.request.post_data_json | {"bake_s": 0})
+    live = tars_fleet.join(GatewaySettings, instance="kitchen")
+    with live.track("requests"):
+        pass
+    page = new_tab()
+    page.route("**/api/rollout", skip_bake)
+    choose_canary(page, address)
+    page.get_by_role("button", name="Start rollout").click()
+    expect(page.locator(".rollout-failure")).to_contain_text("For an idle service")
+    assert "poll_s" not in tars_fleet.values("gateway")
 
+    control(page, "poll_s").fill("5")
+    page.get_by_role("radio", name="Canary first").check()
+    page.get_by_label("Required work").select_option("Idle service: pass without work")
+    expect(page.get_by_role("form").locator("code")).to_contain_text("--no-require-work")
+    page.get_by_role("button", name="Start rollout").click()
+    expect(page.locator(".rollout-completion")).to_contain_text("no traffic")
+    wait_until(lambda: live.current.poll_s == 5)
+
+    control(page, "poll_s").fill("6")
+    page.get_by_role("radio", name="Canary first").check()
+    assert page.get_by_label("Required work").input_value() == "counted", "the next rollout requires work again"
+
+
+def test_required_work_rolls_back_a_canary_that_counts_none_and_the_page_says_why(
+    tars_fleet: InMemoryFleet, address: str, new_tab: Callable[[], Page]
+) -> None:
     live = tars_fleet.join(GatewaySettings, instance="kitchen")
     page = new_tab()
     page.route("**/api/rollout", skip_bake)
     choose_canary(page, address)
-    command, checkbox = page.get_by_role("form").locator("code"), page.get_by_role("checkbox", name="Require work")
+    command = page.get_by_role("form").locator("code")
     expect(command).to_have_text("tars-settings push gateway poll_s=5 --canary kitchen --bake 10m")
-    assert checkbox.is_visible()
-    expect(checkbox).not_to_be_checked()
-    checkbox.check()
+    page.get_by_label("Required work").select_option("Always require work")
     expect(command).to_have_text("tars-settings push gateway poll_s=5 --canary kitchen --bake 10m --require-work")
     page.get_by_role("button", name="Start rollout").click()
     expect(page.locator(".rollout-failure")).to_contain_text("gateway@kitchen has counted no work")
@@ -96,10 +121,10 @@ def test_the_checkbox_rolls_back_an_idle_canary_and_the_page_says_why(
     wait_until(lambda: live.current.poll_s == 60)
 
 
-def test_the_checkbox_has_no_effect_without_a_stage(tars_fleet: InMemoryFleet, address: str, tab: Page) -> None:
+def test_required_work_has_no_effect_without_a_stage(tars_fleet: InMemoryFleet, address: str, tab: Page) -> None:
     live = tars_fleet.join(GatewaySettings, instance="kitchen")
     choose_canary(tab, address)
-    tab.get_by_role("checkbox", name="Require work").check()
+    tab.get_by_label("Required work").select_option("Always require work")
     tab.get_by_role("button", name="Remove kitchen").click()
     expect(tab.get_by_text("would get the full change")).to_be_visible()
     tab.get_by_role("radio", name="Now").check()
