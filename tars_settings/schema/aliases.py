@@ -32,9 +32,8 @@ def find_own_name(schema: Schema, key: str) -> str:
     if schema.find(key):
         return key
     first, dot, rest = key.partition(".")
-    for name, part in schema.properties.items():
-        if first not in schema.properties and first in (part.variable, *part.variables):
-            key = name + dot + rest
+    if first not in schema.properties and first in schema.fields_by_variable:
+        key = schema.fields_by_variable[first] + dot + rest
     return next(iter(find_names(schema, key)), "")
 
 
@@ -56,9 +55,8 @@ def find_field_names(options: Sequence[Schema], name: str) -> list[str]:
         if name in option.properties:
             return list(dict.fromkeys((name, *option.properties[name].names)))
     for option in options:
-        for field, part in option.properties.items():
-            if name in part.names:
-                return list(dict.fromkeys((field, *part.names)))
+        if field := option.fields_by_alias.get(name):
+            return list(dict.fromkeys((field, *option.properties[field].names)))
     return [name]
 
 
