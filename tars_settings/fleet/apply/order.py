@@ -2,7 +2,8 @@
 
 Between a scope's push and those of the wider scopes that it inherits from, its workers hold a mixture of old and new
 values. Each push goes after the wider ones, unless an earlier place gives a better mixture. A scope has only one push,
-so every place can be bad: for example, if the scope gains one override and loses another. Its push then goes first.
+so every place can be bad: for example, if the scope gains one override and loses another. `find_passing_values`
+then refuses the commit.
 
 Settings can depend on each other in ways that no schema shows. So if two places are equally good, a push that adds an
 override goes before the wider push that changes the same key. Likewise, a push that only removes values goes before a
@@ -18,6 +19,7 @@ from typing import Any
 from msgspec import UNSET
 
 from tars_settings.fleet.apply.planned_values import PlannedValues
+from tars_settings.fleet.push.cautions import Caution
 from tars_settings.fleet.push.plan import PlannedPush, with_current_names
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import look_up, overlay
@@ -43,7 +45,7 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
     for number, plan in enumerate(plans):
         above = snapshot.scopes_above(plan.scope)
         wider = [by_scope[scope] for scope in sorted(ranks.keys() & above, key=ranks.__getitem__)]
-        if successor := _Transition(snapshot, plan, old, new).find_successor(wider):
+        if successor := _find_successor(snapshot, plan, wider, old, new):
             # Sort just before `successor`. Ties go to the wider scope (`len(above)`), and then to the later plan
             # (`-number`).
             ranks[plan.scope] = (*ranks[successor.scope][:-1], len(above), -number, math.inf)
@@ -52,33 +54,58 @@ def order_pushes(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[
     return sorted(plans, key=lambda plan: ranks[plan.scope])
 
 
-class _Transition:
-    """The values that one scope's workers hold on their way from the old state to the new one."""
+def find_passing_values(snapshot: FleetSnapshot, plans: Sequence[PlannedPush]) -> list[Caution]:
+    """Return a caution if publishing in this order would give an online worker a value that nobody has asked for."""
+    if len(plans) < 2:
+        return []
+    old, new = PlannedValues(snapshot), PlannedValues(snapshot, plans)
+    positions = {plan.scope: position for position, plan in enumerate(plans)}
+    for worker in snapshot.workers():
+        order = sorted(filter(positions.__contains__, worker.scopes), key=positions.__getitem__)
+        if not worker.is_online or len(order) < 2:
+            continue
+        if _Transition(snapshot, worker.scopes, old, new).count_passing(order)[_Passing.VALUE]:
+            text = (
+                f"Between the pushes to {' and '.join(order)}, "
+                f"{worker.name} would get a value that is neither its old nor its new one."
+            )
+            return [Caution(text, "Split the commit: first add or change values, and remove overrides afterwards.")]
+    return []
 
-    def __init__(self, snapshot: FleetSnapshot, plan: PlannedPush, old: PlannedValues, new: PlannedValues) -> None:
-        self._snapshot, self._plan, self._scope = snapshot, plan, plan.scope
+
+def _find_successor(
+    snapshot: FleetSnapshot, plan: PlannedPush, wider: Sequence[PlannedPush], old: PlannedValues, new: PlannedValues
+) -> PlannedPush | None:
+    """Return which of the *wider* pushes, given in their order, a plan must precede. None if it goes last."""
+    if not wider:
+        return None
+    transition = _Transition(snapshot, snapshot.scopes_above(plan.scope), old, new)
+    scopes = [other.scope for other in wider]
+    successor, best = None, transition.count_passing([*scopes, plan.scope])
+    for place in reversed(range(len(wider))):
+        passing = transition.count_passing([*scopes[:place], plan.scope, *scopes[place:]])
+        if _is_earlier_better(passing, best) or (passing == best and _wins_tie(snapshot, plan, wider[place], old)):
+            successor, best = wider[place], passing
+    return successor
+
+
+def _wins_tie(snapshot: FleetSnapshot, plan: PlannedPush, wider: PlannedPush, old: PlannedValues) -> bool:
+    if not plan.changes.values:
+        return not wider.changes.values
+    changed = KeySet(with_current_names(snapshot, wider).keys)
+    overridden = changed.overlapping(with_current_names(snapshot, plan).values)
+    return any(look_up(old.of(plan.scope), key) is UNSET for key in overridden)
+
+
+class _Transition:
+    """The values that a worker holds on its way from the old state to the new one. Its *scopes* start at the widest."""
+
+    def __init__(self, snapshot: FleetSnapshot, scopes: Sequence[str], old: PlannedValues, new: PlannedValues) -> None:
+        self._snapshot, self._scopes = snapshot, scopes
         self._old, self._new = old, new
 
-    def find_successor(self, wider: Sequence[PlannedPush]) -> PlannedPush | None:
-        """Return which of the *wider* pushes, given in their order, this one must precede. None if it goes last."""
-        if not wider:
-            return None
-        scopes = [plan.scope for plan in wider]
-        successor, best = None, self._count_passing([*scopes, self._scope])
-        for place in reversed(range(len(wider))):
-            passing = self._count_passing([*scopes[:place], self._scope, *scopes[place:]])
-            if _is_earlier_better(passing, best) or (passing == best and self._wins_tie(wider[place])):
-                successor, best = wider[place], passing
-        return successor
-
-    def _wins_tie(self, wider: PlannedPush) -> bool:
-        if not self._plan.changes.values:
-            return not wider.changes.values
-        changed = KeySet(with_current_names(self._snapshot, wider).keys)
-        overridden = changed.overlapping(with_current_names(self._snapshot, self._plan).values)
-        return any(look_up(self._old.of(self._scope), key) is UNSET for key in overridden)
-
-    def _count_passing(self, order: Sequence[str]) -> Counter[_Passing]:
+    def count_passing(self, order: Sequence[str]) -> Counter[_Passing]:
+        """Count what the worker holds only in passing, if the scopes are pushed in this order."""
         before, after = self._values_after(()), self._values_after(order)
         passing = Counter[_Passing]()
         for count in range(1, len(order)):
@@ -87,7 +114,7 @@ class _Transition:
 
     def _values_after(self, pushed: Collection[str]) -> dict[str, Any]:
         values: dict[str, Any] = {}
-        for scope in self._snapshot.scopes_above(self._scope):
+        for scope in self._scopes:
             source = self._new if scope in pushed else self._old
             values = overlay(values, source.of(scope))
         return values
@@ -114,7 +141,7 @@ class _Transition:
         """Return the entry *name* of *tree*. For a dict that is not pushed, return the default that a push replaces."""
         value = tree.get(name, UNSET) if isinstance(tree, dict) else tree
         if value is UNSET:
-            for part in self._snapshot._scope_schema(self._scope).schema.find(key):
+            for part in self._snapshot._scope_schema(self._scopes[-1]).schema.find(key):
                 if isinstance(part.default, dict) and not part.has_fields:
                     return part.default
         return value

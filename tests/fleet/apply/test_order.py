@@ -95,3 +95,30 @@ def test_json_lists_the_pushes_up_to_a_failed_one(ann, join, tmp_path, monkeypat
     result = ann.run("apply", tmp_path / "fleet.yaml", "--json")
     pushes = [(line["scope"], line["is_ok"]) for line in map(json.loads, result.stdout.splitlines())]
     assert (result.exit_code, pushes) == (1, [("stt-worker", False), ("stt-worker@edge", True)])
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (
+            {"app": {"provider": "b", "model": "b1"}, "app@edge": {"provider": "c"}},
+            {"app": {"provider": "d", "model": "d1"}, "app@edge": {"model": "d2"}},
+        ),
+        (
+            {"app@edge": {"model": "a1"}, "app@gpu": {"provider": "b"}},
+            {"app@edge": {"provider": "c"}, "app@gpu": {"model": "c1"}},
+        ),
+    ],
+    ids=["no safe order", "overlapping groups"],
+)
+def test_a_commit_that_would_show_a_third_value_is_refused(ann, apply, tmp_path, old, new):
+    apply(old)
+    history = ann.read("history", "app")
+    (tmp_path / "new.json").write_text(json.dumps(new))
+    assert "Split the commit" in ann.type("apply", tmp_path / "new.json", "--prune", exit_code=1)
+    assert ann.read("history", "app") == history
+
+    states = [*apply({scope: old[scope] | new[scope] for scope in old})[0]]
+    states += apply(new)[0]
+    for name in ("provider", "model"):
+        assert {getattr(state, name) for state in states} == {getattr(states[0], name), getattr(states[-1], name)}

@@ -1,8 +1,6 @@
 """`apply` loses no value of `_all` while services are at different steps of renaming `level` to `verbosity`."""
 
 import json
-import re
-import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -44,9 +42,9 @@ def ann(tars_fleet: InMemoryFleet, tmp_path: Path) -> Person:
 
 @pytest.fixture
 def apply(ann: Person, tmp_path: Path) -> Apply:
-    def apply(values: dict[str, Any], *options: str, scope: str = "_all") -> str:
+    def apply(values: dict[str, Any], *options: str, scope: str = "_all", exit_code: int = 0) -> str:
         (tmp_path / "fleet.json").write_text(json.dumps({scope: values}))
-        return ann.type("apply", tmp_path / "fleet.json", *options)
+        return ann.type("apply", tmp_path / "fleet.json", *options, exit_code=exit_code)
 
     return apply
 
@@ -90,33 +88,33 @@ def test_following_the_note_gives_both_services_the_value(tars_fleet: InMemoryFl
     assert list(map(read_level, workers)) == [7, 7]
 
 
-def test_the_advice_about_an_old_name_works_despite_a_retired_host(
-    tars_fleet: InMemoryFleet, ann: Person, apply: Apply
+@pytest.mark.parametrize("is_retired", [False, True])
+def test_a_service_can_drop_the_alias_before_another_has_it(
+    tars_fleet: InMemoryFleet, apply: Apply, is_retired: bool
 ) -> None:
-    retired = tars_fleet.join(release("b", "old"), instance="retired")
-    tars_fleet.push("_all", {"level": 5})
-    retired.close()
+    old = tars_fleet.join(release("b", "old"))
+    apply({"level": 5})
+    if is_retired:
+        old.close()
     renaming = tars_fleet.join(release("a", "both"), instance="one")
-    tars_fleet.join(release("b", "both"), instance="two")
-
-    forget, push = re.findall("`tars-settings (.*?)`", apply({"verbosity": 5}, "--prune", "--strict"))
-    ann.type(*shlex.split(forget))
-    ann.type(*shlex.split(f"{push}=5"))
+    apply({"verbosity": 5}, "--prune")
     renaming.close()
-    assert read_level(tars_fleet.join(release("a", "new"), instance="one")) == 5
+    assert (read_level(tars_fleet.join(release("a", "new"), instance="one")), read_level(old)) == (5, 5)
 
 
-def test_files_with_both_names_of_a_dict_are_pushed_once(tars_fleet: InMemoryFleet, apply: Apply) -> None:
+def test_files_with_both_names_of_a_dict_must_agree(tars_fleet: InMemoryFleet, apply: Apply) -> None:
     class Renaming(Settings, service="a"):
         limits: dict[str, int] = Field({}, validation_alias=AliasChoices("limits", "quotas"))
 
     class Old(Settings, service="b"):
         quotas: dict[str, int] = {}
 
-    tars_fleet.join(Renaming)
-    tars_fleet.join(Old)
-    outputs = [apply({"limits": {"ann": 1}, "quotas.ann": 2}) for _ in range(3)]
-    assert ["Nothing to do" in output for output in outputs] == [False, True, True]
+    renaming, old = tars_fleet.join(Renaming), tars_fleet.join(Old)
+    assert "two names of one setting" in apply({"limits": {"ann": 1}, "quotas.ann": 2}, exit_code=1)
+    assert renaming.current.limits == old.current.quotas == {}
+    outputs = [apply({"limits": {"ann": 1}, "quotas.ann": 1}) for _ in range(2)]
+    assert ["Nothing to do" in output for output in outputs] == [False, True]
+    assert renaming.current.limits == old.current.quotas == {"ann": 1}
 
 
 def test_a_setting_that_is_also_the_fallback_of_another_is_pruned(tars_fleet: InMemoryFleet, apply: Apply) -> None:

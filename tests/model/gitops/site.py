@@ -31,13 +31,14 @@ class Site:
     def apply(self, files, *options):
         file = self._directory / "fleet.json"
         file.write_text(json.dumps(files))
-        return self.run("apply", file, self.pruning, "--strict", "--timeout", "60s", *options)
+        return self.run("apply", file, self.pruning, "--timeout", "60s", *options)
 
-    def does_saved_file_match(self):
+    def compare_saved_file(self):
+        """Return the exit code of a dry run with the file from `list --save`."""
         file = self._directory / "saved.json"
         file.unlink(missing_ok=True)
         assert self.run("list", "--save", file).exit_code == 0
-        return self.run("apply", file, self.pruning, "--dry-run").exit_code == 0
+        return self.run("apply", file, self.pruning, "--dry-run").exit_code
 
     def read_workers(self):
         self._fleet.settle()

@@ -1,8 +1,9 @@
-"""The invariants of `apply --strict` with pruning, checked for one commit.
+"""The invariants of `apply` with pruning, checked for one commit.
 
 1. Exit code 0 means that each worker equals plain pydantic-settings, built from the files and the pushed secrets.
 2. A refused push has changed nothing, and the remedy that the error names works.
-3. No callback sees a value that is neither the old nor the new one, if some order of the pushes avoids that.
+3. No callback sees a value that is neither the old nor the new one, except in a section that several scopes add or
+   remove together, if no order of the pushes avoids that.
 4. A second dry run finds no drift, and neither does one of the file from `list --save`.
 """
 
@@ -54,36 +55,35 @@ class Trial:
     # Invariant 1
 
     def _check_values(self):
-        expected, kept = self._predict(), self._find_kept_objects()
+        expected = self._predict()
         if expected is None:
-            if kept:
-                self.limits.add(Limit.KEPT_OBJECT)
-            else:
-                self.violations.add("invalid files pass")
+            self.violations.add("invalid files pass")
             return
         for worker, held in self._site.read_workers().items():
             for path in find_differences(held, expected[worker]):
-                if GROUP in WORKERS[worker] and self._is_group_unlisted() and GROUP in self._output:
-                    self.limits.add(Limit.UNLISTED_SCOPE)
-                elif path[0] in kept:
-                    self.limits.add(Limit.KEPT_OBJECT)
-                else:
-                    self.violations.add("a worker differs from the files")
-                    self.log.append(f"{worker} has {path} = {held.get(path, MISSING)}")
+                self.violations.add("a worker differs from the files")
+                self.log.append(f"{worker} has {path} = {held.get(path, MISSING)}")
 
     def _is_group_unlisted(self):
         return self._site.pruning == "--prune" and GROUP in self._changed_scopes and GROUP not in self._files
 
-    def _find_kept_objects(self):
-        """Return the deleted settings that were pushed whole, may contain a secret, and are named in the output."""
-        kept = set()
+    def _list_whole_objects(self):
+        """Return the scope and key of each setting that was pushed whole, and may contain a secret."""
+        objects = []
         for scope in SCOPES:
             for key, value in self._site.read_pushed(scope).items():
-                may_have_secret = key in SECRET_FIELDS or "Authorization" in str(value)
-                is_named = re.search(rf"{scope} keeps [^:]*{key}[^:]*: --prune", self._output)
-                if may_have_secret and is_named and not self._files.get(scope, {}).get(key):
-                    kept.add(key)
-        return kept
+                if (key in SECRET_FIELDS and value is not None) or "Authorization" in str(value):
+                    objects.append((scope, key))
+        return objects
+
+    def _has_kept_object(self):
+        return any(not self._files.get(scope, {}).get(key) for scope, key in self._list_whole_objects())
+
+    def _has_orphaned_secret(self):
+        return any(look_up(self._files, path[:2]) in (MISSING, {}) for path in self._list_inner_secrets())
+
+    def _list_inner_secrets(self):
+        return [path for path in list_paths(self._secrets) if len(path) == 3]
 
     # Invariant 2
 
@@ -107,13 +107,17 @@ class Trial:
                 self._check_remedy()
         elif unsupported := find_unsupported(self._files):
             self.limits.add(unsupported)
-        elif self._is_group_unlisted():
-            self.limits.add(Limit.UNLISTED_SCOPE)
         else:
-            if self._find_empty_sections():
+            if self._is_group_unlisted():
+                self.limits.add(Limit.UNLISTED_SCOPE)
+            elif self._has_kept_object() or self._has_orphaned_secret():
+                self.limits.add(Limit.KEPT_OBJECT)
+            elif self._find_empty_sections():
                 self.limits.add(Limit.EMPTY_SECTION)
             elif any(self._predict([scope]) is None for scope in self._changed_scopes):
                 self.limits.add(Limit.VALID_ONLY_TOGETHER)
+            elif not self._has_safe_order(self._changed_scopes, self._predict()):
+                self.limits.add(Limit.NO_SAFE_ORDER)
             elif not self._find_erased_secrets():
                 self.violations.add("valid files are refused")
             self._check_remedy()
@@ -125,14 +129,15 @@ class Trial:
         return re.findall(r"(\S+) of (\S+) holds a secret", self._output)
 
     def _check_remedy(self):
-        """Do what each error says. `--force` is the last resort."""
+        """Do what each error says. `--no-strict` and `--force` are the last resort."""
         options, earlier_errors = [], set()
+        remedies = (self._unset_secrets, self._fill_empty_sections, self._add_empty_group)
         for _ in range(MAX_REMEDIES):
             is_new = self._output not in earlier_errors
             earlier_errors.add(self._output)
-            has_acted = is_new and (self._unset_secrets() or self._fill_empty_sections())
-            if not has_acted and "--force" in self._output:
-                options = ["--force"]
+            has_acted = is_new and any(remedy() for remedy in remedies)
+            if not has_acted:
+                options += [option for option in ("--no-strict", "--force") if option in self._output]
             if self._apply(*options) == 0:
                 self._check_values()
                 return
@@ -140,14 +145,21 @@ class Trial:
 
     def _unset_secrets(self):
         places = [(scope, *key.split(".")) for key, scope in self._find_erased_secrets()]
+        for scope, key in re.findall(r"`tars-settings unset (\S+) (\S+)`", self._output):
+            places.append((scope, *key.split(".")))
         if "unset its secrets" in self._output:
-            inner = [path for path in list_paths(self._secrets) if len(path) == 3]
-            places += [path for path in inner if look_up(self._files, path[:2]) == MISSING]
+            places += [path for path in self._list_inner_secrets() if look_up(self._files, path[:2]) == MISSING]
         for scope, *path in places:
             self._site.run("unset", scope, ".".join(path))
             if look_up(self._secrets, (scope, *path)) != MISSING:
                 delete(self._secrets, (scope, *path))
         return bool(places)
+
+    def _add_empty_group(self):
+        if f"{GROUP} has no section" not in self._output:
+            return False
+        self._files = self._files | {GROUP: {}}
+        return True
 
     def _fill_empty_sections(self):
         sections = self._find_empty_sections()
@@ -163,18 +175,26 @@ class Trial:
     def _check_callbacks(self):
         seen, after = self._site.take_callbacks(), self._site.read_workers()
         for worker, states in seen.items():
-            if not any(_is_passing(self._before[worker], state, after[worker]) for state in states):
+            before, passing = self._before[worker], set()
+            for state in states:
+                passing |= _find_passing(before, state, after[worker])
+            if not passing:
                 continue
-            if any(self._is_safe(order, after) for order in permutations(self.pushed_scopes)):
-                self.violations.add("an avoidable value in passing")
-                self.log.append(f"{worker} saw {states}")
+            # A path is missing from the old or the new values if its section is being added or removed.
+            is_in_section = not any(path in before and path in after[worker] for path in passing)
+            if is_in_section and not self._has_safe_order(self.pushed_scopes, after):
+                self.limits.add(Limit.PART_OF_SECTION)
             else:
-                self.limits.add(Limit.NO_SAFE_ORDER)
+                self.violations.add("a third value in passing")
+                self.log.append(f"{worker} saw {states}")
+
+    def _has_safe_order(self, scopes, after):
+        return any(self._is_safe(order, after) for order in permutations(scopes))
 
     def _is_safe(self, order, after):
         for count in range(1, len(order)):
             between = self._predict(order[:count])
-            if between is None or any(_is_passing(self._before[it], between[it], after[it]) for it in WORKERS):
+            if between is None or any(_find_passing(self._before[it], between[it], after[it]) for it in WORKERS):
                 return False
         return True
 
@@ -183,9 +203,13 @@ class Trial:
     def _check_drift(self):
         if self._apply("--dry-run"):
             self.violations.add("drift after apply")
-        if not self._site.does_saved_file_match():
+        exit_code = self._site.compare_saved_file()
+        # A saved file omits an object that may contain a secret, and so lacks the object's other fields.
+        if exit_code == 1 and self._list_whole_objects():
+            self.limits.add(Limit.KEPT_OBJECT)
+        elif exit_code:
             self.violations.add("a saved file differs")
 
 
-def _is_passing(before, state, after):
-    return bool(find_differences(before, state) & find_differences(state, after))
+def _find_passing(before, state, after):
+    return find_differences(before, state) & find_differences(state, after)
