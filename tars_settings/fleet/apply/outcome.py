@@ -5,12 +5,12 @@ finished with them, callbacks included, without objecting.
 """
 
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from tars_settings.fleet.apply.comparison import DesiredScope, compare_scope, find_pruning
+from tars_settings.fleet.observer.observer import Observer
 from tars_settings.fleet.push.publisher import Timeouts
-from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot import FleetSnapshot, Note
 from tars_settings.fleet.snapshot.calls import failed_calls, running_calls
 from tars_settings.fleet.snapshot.workers import Worker, has_received
@@ -45,13 +45,16 @@ def find_outcome(
     return Outcome(different, surplus, _find_rejections(snapshot, desired), unfinished)
 
 
-def wait_for_workers(session: Session, scopes: Collection[str], timeouts: Timeouts) -> list[Note]:
+def wait_for_workers(
+    observer: Observer, wait_for_news: Callable[[object, float], object], scopes: Collection[str], timeouts: Timeouts
+) -> list[Note]:
     """Block until the online workers have finished with the values of these scopes. Return those that have not.
 
     A worker needs to be finished only once. In a busy fleet, there may be no moment at which all of them are.
+    *wait_for_news* is `Fleet.wait_for_news`.
     """
-    start_s, news = time.monotonic(), session.change_token()
-    notes = _find_unfinished(session.snapshot(), scopes)
+    start_s, news = time.monotonic(), wait_for_news(None, 0)
+    notes = _find_unfinished(observer.snapshot(), scopes)
     awaited_at_start = {note.worker for note in notes}
     while notes:
         is_unacknowledged = any(note.kind == "waiting" for note in notes)
@@ -59,15 +62,15 @@ def wait_for_workers(session: Session, scopes: Collection[str], timeouts: Timeou
         left_s = start_s + timeout_s - time.monotonic()
         if left_s <= 0:
             break
-        news = session.wait_for_news(news, left_s)
+        news = wait_for_news(news, left_s)
         awaited = {note.worker for note in notes}
-        notes = [note for note in _find_unfinished(session.snapshot(), scopes) if note.worker in awaited]
+        notes = [note for note in _find_unfinished(observer.snapshot(), scopes) if note.worker in awaited]
 
     # A worker that was killed is no longer online, but has not finished. The values may be what killed it.
-    for departure in session.observer.departures(start_s):
+    for departure in observer.departures(start_s):
         worker = departure.worker
         is_killed = worker.name in awaited_at_start and not departure.is_clean
-        if is_killed and _list_open_work(session.snapshot(), worker, scopes):
+        if is_killed and _list_open_work(observer.snapshot(), worker, scopes):
             notes.append(Note(worker.name, "left"))
     return notes
 

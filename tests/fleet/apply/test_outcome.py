@@ -78,10 +78,10 @@ def during_the_wait(monkeypatch):
     """Takes a step to run when the next command starts to wait for the workers."""
     steps, wait_for_news = [], Session.wait_for_news
 
-    def run_step_and_wait(session, *arguments):
-        if steps and threading.current_thread() is threading.main_thread():
+    def run_step_and_wait(session, seen, timeout_s):
+        if steps and seen is not None and threading.current_thread() is threading.main_thread():
             steps.pop()()
-        return wait_for_news(session, *arguments)
+        return wait_for_news(session, seen, timeout_s)
 
     monkeypatch.setattr(Session, "wait_for_news", run_step_and_wait)
     yield steps.append
