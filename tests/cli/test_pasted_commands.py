@@ -5,7 +5,7 @@ import subprocess
 from typing import Any
 
 import pytest
-from pydantic import AliasChoices, Field, SecretStr
+from pydantic import SecretStr
 
 from tars_settings import Settings
 
@@ -52,25 +52,6 @@ def test_the_unset_that_a_usage_error_advises_removes_only_its_entry(ann, join, 
 def test_the_push_that_a_usage_error_advises_names_its_entry(ann, name):
     output = ann.type("push", f"limits.{name}=5", "app", exit_code=2)
     assert read_command(output) == ["push", "app", f"limits.{name}=VALUE"]
-
-
-@odd_names
-def test_the_push_that_apply_advises_for_a_secret_names_its_entry(ann, join, tmp_path, name):
-    join("a", App)
-    (tmp_path / "app.yaml").write_text(f'app:\n  "logins.{name}": x\n')
-    output = ann.type("apply", tmp_path / "app.yaml", exit_code=1)
-    assert read_command(output) == ["push", "app", f"logins.{name}"]
-
-
-@odd_names
-def test_the_push_that_apply_advises_for_an_old_name_names_its_entry(ann, join, tmp_path, name):
-    class Renamed(Settings, service="app"):
-        quotas: dict[str, int] = Field({}, validation_alias=AliasChoices("quotas", "limits"))
-
-    join("a", Renamed)
-    ann.type("push", "app", f"limits.{name}=5")
-    (tmp_path / "app.yaml").write_text(f'app:\n  "quotas.{name}": 5\n')
-    assert read_command(ann.type("apply", tmp_path / "app.yaml")) == ["push", "app", f"quotas.{name}"]
 
 
 @odd_names

@@ -8,9 +8,10 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from tars_settings.fleet.apply.comparison import DesiredScope, compare_scope, find_pruning
+from tars_settings.fleet.apply.comparison import DesiredScope, find_pruning
 from tars_settings.fleet.observer.observer import Observer
 from tars_settings.fleet.push.publisher import Timeouts
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot import FleetSnapshot, Note
 from tars_settings.fleet.snapshot.calls import failed_calls, running_calls
 from tars_settings.fleet.snapshot.workers import Worker, has_received
@@ -38,10 +39,12 @@ def find_outcome(
     """Compare the fleet with the files again. *unfinished* is the result of `wait_for_workers`."""
     different, surplus = [], []
     for scope, wanted in desired.items():
-        changes, _ = compare_scope(snapshot, scope, wanted, prune=prune)
-        different += [f"{key} of {scope}" for key in changes.keys]
-        if not prune:
-            surplus += [f"{key} of {scope}" for key in find_pruning(snapshot, scope, wanted).unset]
+        different += [f"{key} of {scope}" for key in Renames(snapshot, scope).diff(wanted.values)]
+        unlisted = [f"{key} of {scope}" for key in find_pruning(snapshot, scope, wanted).unset]
+        if prune:
+            different += unlisted
+        else:
+            surplus += unlisted
     return Outcome(different, surplus, _find_rejections(snapshot, desired), unfinished)
 
 
