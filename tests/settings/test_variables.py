@@ -1,5 +1,6 @@
 """Which setting an environment variable sets, and which one `explain` names."""
 
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -130,3 +131,22 @@ def test_a_field_has_the_variables_of_plain_settings_in_their_order(
             read.append(name)
             monkeypatch.delenv(name)
         assert variables(Plain, key) == read
+
+
+@pytest.mark.parametrize("max_split", [None, 1, 2])
+@pytest.mark.parametrize("key", ["db.size", "db.pool_size", "db.read.size", "db.read.pool_size"])
+def test_a_nested_variable_is_listed_only_if_pydantic_settings_reads_it(monkeypatch, key, max_split) -> None:
+    class Pool(BaseModel):
+        size: int = 0
+        pool_size: int = 0
+
+    class Db(Pool):
+        read: Pool = Pool()
+
+    class Plain(BaseSettings, env_nested_delimiter="_", env_nested_max_split=max_split):
+        db: Db = Db()
+
+    variable = key.replace(".", "_").upper()
+    monkeypatch.setenv(variable, "5")
+    is_read = attrgetter(key)(Plain()) == 5
+    assert variables(Plain, key) == ([variable] if is_read else [])

@@ -305,7 +305,7 @@ class Mail(Settings, service="api", env_prefix="MAIL_"):
 
 def test_a_shared_name_is_masked_for_all_classes_if_one_declares_it_secret(ann, start, tars_fleet) -> None:
     redis, _ = start(Redis, "a"), start(Mail, "a")
-    tars_fleet.push("api", {"pin": "sesame"})
+    tars_fleet.push("api", {"pin": "sesame"}, strict=False)
     assert redis.current.pin == "sesame"
     assert "sesame" not in ann.type("list", "api") + ann.type("explain", "api@a")
 

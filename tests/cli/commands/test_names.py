@@ -1,9 +1,10 @@
 """A name changes exactly the settings that a worker reads under it, or is refused."""
 
 import pytest
-from pydantic import AliasChoices, BaseModel, Field
+from pydantic import AliasChoices, BaseModel, Field, SecretStr, create_model
 
 from tars_settings import Settings
+from tars_settings.errors import LossError
 from tests.support.command_line import Person
 
 
@@ -57,7 +58,153 @@ def test_a_field_under_its_sections_variable_changes_one_class(ann, read_hosts):
     assert read_hosts() == ("localhost", "replica")
 
 
+def test_a_file_is_refused_whole_if_a_name_would_change_another_class_too(ann, tars_fleet, read_hosts, tmp_path):
+    (tmp_path / "values.yaml").write_text("{ORDERS_DB.host: primary, REPORTS_DB__HOST: replica}")
+    output = ann.type("push", "app", "--file", tmp_path / "values.yaml", exit_code=1)
+    assert "Did you mean REPORTS_DB.host?" in output
+    assert read_hosts() == ("localhost", "localhost")
+
+
+def test_a_variable_is_refused_although_another_worker_runs_its_class_alone(ann, tars_fleet):
+    redis, mail = (define_client(prefix, port=(int, 1)) for prefix in ("REDIS_", "MAIL_"))
+    tars_fleet.join(redis, instance="job")
+    tars_fleet.join(redis, instance="web")
+    other = tars_fleet.join(mail, instance="web")
+    assert "Did you mean REDIS_PORT?" in ann.type("push", "app", "redis_port=5", exit_code=1)
+    assert other.current.port == 1
+
+
+def test_a_variable_is_refused_while_the_worker_is_offline(ann, tars_fleet):
+    for live in [tars_fleet.join(Orders), tars_fleet.join(Reports)]:
+        live.close()
+    tars_fleet.settle()
+    assert "Did you mean REPORTS_DB.host?" in ann.type("push", "app", "REPORTS_DB__HOST=replica", exit_code=1)
+
+
+def test_a_variable_of_one_service_is_refused_in_all_if_another_has_the_key(ann, tars_fleet):
+    class Billing(Reports, service="billing"):
+        pass
+
+    orders, billing = tars_fleet.join(Orders), tars_fleet.join(Billing)
+    assert "write db.host" in ann.type("push", "_all", "ORDERS_DB__HOST=primary", exit_code=1)
+    assert (orders.current.db.host, billing.current.db.host) == ("localhost", "localhost")
+    ann.type("push", "_all", "DB.HOST=primary")
+    assert (orders.current.db.host, billing.current.db.host) == ("primary", "primary")
+
+
+# A field that two classes share under one variable
+
+
+class Web(Settings, service="app"):
+    pool_size: int = Field(1, validation_alias=AliasChoices("pool_size", "poolSize"))
+    token: SecretStr = SecretStr("")
+
+
+class Jobs(Settings, service="app"):
+    pool_size: int = 1
+    token: SecretStr = SecretStr("")
+
+
+@pytest.mark.parametrize("name", ["pool_size", "POOL_SIZE", "pool-size"])
+def test_a_name_that_both_classes_read_changes_both_without_a_warning(ann, tars_fleet, name):
+    web, jobs = tars_fleet.join(Web), tars_fleet.join(Jobs)
+    result = ann.run("push", "app", f"{name}=5", "TOKEN=sesame")
+    assert result.exit_code == 0
+    assert "classes" not in result.stderr
+    for live in (web, jobs):
+        assert (live.current.pool_size, live.current.token.get_secret_value()) == (5, "sesame")
+
+
+def test_a_script_cannot_unset_a_shared_key_through_the_alias_of_one_class(tars_fleet):
+    web, jobs = tars_fleet.join(Web), tars_fleet.join(Jobs)
+    tars_fleet.push("app", {"pool_size": 5})
+    with pytest.raises(LossError, match="write pool_size"):
+        tars_fleet.push("app", unset=["poolSize"])
+    assert (web.current.pool_size, jobs.current.pool_size) == (5, 5)
+    tars_fleet.push("app", unset=["poolSize"], strict=False)
+    assert (web.current.pool_size, jobs.current.pool_size) == (1, 1)
+
+
+@pytest.mark.parametrize("variable", ["POOLSIZE", "POOL_SIZE"])
+def test_a_dotenv_file_changes_both_classes_only_if_both_read_the_variable(ann, tars_fleet, tmp_path, variable):
+    web, jobs = tars_fleet.join(Web), tars_fleet.join(Jobs)
+    (tmp_path / "app.env").write_text(f"{variable}=5")
+    result = ann.run("push", "app", "--file", tmp_path / "app.env")
+    expected = (0, 5, 5) if variable == "POOL_SIZE" else (3, 1, 1)
+    assert (result.exit_code, web.current.pool_size, jobs.current.pool_size) == expected
+
+
+# One name for two classes' secrets
+
+
+class Login(BaseModel):
+    password: SecretStr = SecretStr("")
+
+
+def define_client(prefix, **fields):
+    options = {"service": "app", "env_prefix": prefix}
+    return create_model("Client", __base__=Settings, __cls_kwargs__=options, **fields)
+
+
+@pytest.mark.parametrize(
+    ("fields", "key", "own_key"),
+    [
+        ({"password": (SecretStr, SecretStr(""))}, "password", "REDIS_PASSWORD"),
+        ({"password": (str, "")}, "password", "REDIS_PASSWORD"),
+        ({"login": (Login, Login())}, "login.password", "REDIS_LOGIN.password"),
+    ],
+    ids=["declared", "by its name", "nested"],
+)
+def test_one_name_for_two_secrets_is_refused_and_both_ways_out_work(ann, tars_fleet, fields, key, own_key):
+    clients = [tars_fleet.join(define_client(prefix, **fields)) for prefix in ("REDIS_", "MAIL_")]
+
+    def read():
+        secrets = [getattr(live.current, "login", live.current).password for live in clients]
+        return [secret if isinstance(secret, str) else secret.get_secret_value() for secret in secrets]
+
+    output = ann.type("push", "app", f"{key}=sesame", exit_code=1)
+    assert own_key in output
+    assert "--no-strict" in output
+    assert "sesame" not in output
+    with pytest.raises(LossError, match=own_key):
+        tars_fleet.push("app", {key: "sesame"})
+    assert read() == ["", ""]
+
+    ann.type("push", "app", f"{own_key}=one")
+    assert read() == ["one", ""]
+    ann.type("push", "app", f"{key}=both", "--no-strict")
+    assert read() == ["both", "both"]
+
+
+def test_a_rollback_restores_a_secret_under_its_shared_name(ann, tars_fleet):
+    clients = [tars_fleet.join(define_client(prefix, password=(str, ""))) for prefix in ("REDIS_", "MAIL_")]
+    for password in ("first", "second"):
+        tars_fleet.push("app", {"password": password}, strict=False)
+    assert "It is a secret" not in ann.type("rollback", "app", "--yes")
+    assert [live.current.password for live in clients] == ["first", "first"]
+
+
+def test_one_name_for_two_public_settings_only_warns(ann, read_hosts):
+    assert "db.host is ORDERS_DB.host and REPORTS_DB.host" in ann.type("push", "app", "db.host=primary")
+    assert read_hosts() == ("primary", "primary")
+
+
+def test_a_shared_secret_can_be_pushed_while_one_class_renames_it(ann, tars_fleet):
+    renamed = define_client("", api_token=(str, Field("", validation_alias=AliasChoices("api_token", "token"))))
+    new, jobs = tars_fleet.join(renamed), tars_fleet.join(Jobs)
+    ann.type("push", "app", "token=sesame")
+    assert (new.current.api_token, jobs.current.token.get_secret_value()) == ("sesame", "sesame")
+
+
 # Releases
+
+
+@pytest.mark.parametrize("name", ["password", "OLD_PASSWORD", "NEW_PASSWORD"])
+def test_a_secret_reaches_both_releases_of_a_class_whose_prefix_changes(ann, tars_fleet, name):
+    old = tars_fleet.join(define_client("OLD_", password=(str, "")), instance="old")
+    new = tars_fleet.join(define_client("NEW_", password=(str, "")), instance="new")
+    ann.type("push", "app", f"{name}=sesame")
+    assert (old.current.password, new.current.password) == ("sesame", "sesame")
 
 
 def test_the_old_name_of_a_renamed_setting_reaches_both_releases_in_upper_case(ann, tars_fleet):

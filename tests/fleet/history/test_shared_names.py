@@ -98,15 +98,14 @@ def test_a_secret_field_of_a_shared_model_is_masked_under_each_own_name(tars_fle
     for base, kind in ((Redis, str), (Db, SecretStr)):
         login = create_model("Login", phrase=(kind, ""))
         tars_fleet.join(create_model(base.__name__, __base__=base, login=(login, login())), instance="a")
-    tars_fleet.push("api", {"login.phrase": "sesame"})
+    tars_fleet.push("api", {"login.phrase": "sesame"}, strict=False)
     values = {setting.info.key: setting.value for setting in tars_fleet.settings("api")}
     assert values["REDIS_LOGIN.phrase"] == "sesame"
     assert tars_fleet.mask("api", values)["REDIS_LOGIN.phrase"] == MASK
 
 
-@pytest.mark.parametrize("key", ["QUEUE_DSN", "dsn"])
-def test_apply_accepts_a_name_that_is_shared_with_the_secret_of_another_class(
-    tars_fleet: InMemoryFleet, tmp_path: Path, key: str
+def test_apply_needs_the_own_name_of_a_field_that_is_a_secret_in_another_class(
+    tars_fleet: InMemoryFleet, tmp_path: Path
 ) -> None:
     class Queue(Settings, service="api", env_prefix="QUEUE_"):
         dsn: str = ""
@@ -115,11 +114,14 @@ def test_apply_accepts_a_name_that_is_shared_with_the_secret_of_another_class(
         dsn: SecretStr = SecretStr("")
 
     queue = tars_fleet.join(Queue)
-    tars_fleet.join(Vault)
+    vault = tars_fleet.join(Vault)
     ann, file = Person("ann", tmp_path), tmp_path / "fleet.json"
-    file.write_text(json.dumps({"api": {key: "local"}}))
+    file.write_text(json.dumps({"api": {"dsn": "local"}}))
+    assert "QUEUE_DSN" in ann.type("apply", file, exit_code=1)
+
+    file.write_text(json.dumps({"api": {"QUEUE_DSN": "local"}}))
     ann.type("apply", file)
-    assert queue.current.dsn == "local"
+    assert (queue.current.dsn, vault.current.dsn.get_secret_value()) == ("local", "")
 
     file.write_text(json.dumps({"api": {"VAULT_DSN": "other"}}))
     assert "is a secret" in ann.run("apply", file).output

@@ -2,7 +2,6 @@
 
 from enum import Enum, auto
 
-from tests.model.names.limits import Limit, find_limit
 from tests.model.names.meanings import Number
 from tests.model.names.trial import Effect
 
@@ -13,8 +12,8 @@ class Verdict(Enum):
     WRONG = auto()
 
 
-def judge(effect: Effect, meanings: list[set[Number]]) -> Verdict | Limit:
-    """Return whether a command has kept the invariant, or else the limit that excuses it."""
+def judge(effect: Effect, meanings: list[set[Number]]) -> Verdict:
+    """Return whether a command has kept the invariant."""
     if not effect.changed:
         # `unset` succeeds if the scope has no value under that name.
         return Verdict.REFUSED if effect.exit_code or effect.command == "unset" else Verdict.WRONG
@@ -22,4 +21,4 @@ def judge(effect: Effect, meanings: list[set[Number]]) -> Verdict | Limit:
         return Verdict.WRONG
     if any(effect.matches(meaning) for meaning in meanings):
         return Verdict.EXACT
-    return find_limit(effect, meanings) or Verdict.WRONG
+    return Verdict.WRONG

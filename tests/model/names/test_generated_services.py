@@ -9,7 +9,6 @@ import pytest
 
 from tars_settings.testing import InMemoryFleet
 from tests.model.names.judge import Verdict, judge
-from tests.model.names.limits import Limit
 from tests.model.names.meanings import Number, find_meanings, list_names, list_numbers
 from tests.model.names.services import generate_service
 from tests.model.names.trial import Trial
@@ -25,7 +24,7 @@ def choose_names(random: Random, numbers: list[Number]) -> Iterator[str]:
         yield random.choice([name, name, name, name.upper(), name.lower(), name.replace("_", "-")])
 
 
-def try_names(seed: str, directory: Path) -> Iterator[Verdict | Limit]:
+def try_names(seed: str, directory: Path) -> Iterator[Verdict]:
     """Judge some names of one service. Yield the verdict on each push that needs more than a literal key."""
     random = Random(seed)
     service = generate_service(random)
