@@ -1,5 +1,6 @@
-"""Undoing a revision restores each value that still comes from it, whatever was pushed and rolled back in between."""
+"""Undoing a revision restores each value that still comes from it, unless a later rollback overlaps it."""
 
+import re
 from typing import Any, NamedTuple
 
 import pytest
@@ -10,6 +11,7 @@ from tars_settings.fleet.history.past_pushes import group_pushes
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.protocol.merge import Assignment
 from tars_settings.testing import InMemoryFleet
+from tars_settings.ui.views.page_state import describe_page
 
 
 class AppSettings(Settings, service="app"):
@@ -28,21 +30,11 @@ HOTFIX = {"quotas.a": 5}
 
 HISTORIES = {
     "a dict after its hotfix": ([GOOD, BAD, HOTFIX, Undo(3), Undo(2)], {"a": 10, "b": 20}),
-    "a hotfix after its dict": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3)], {"a": 10, "b": 20}),
-    "a hotfix after its repeated dict": ([GOOD, BAD, BAD, HOTFIX, Undo(2), Undo(4)], {"a": 10, "b": 20}),
-    "a hotfix after a dict that had replaced another": (
-        [GOOD, BAD, {"quotas.a": 999}, BAD, HOTFIX, Undo(2), Undo(5)],
-        {"a": 10, "b": 20},
-    ),
-    "a second hotfix after the dict under both": (
-        [GOOD, BAD, {"quotas.a": 7}, HOTFIX, Undo(2), Undo(4)],
-        {"a": 7, "b": 20},
-    ),
     "a repeated dict after its second hotfix": (
         [GOOD, BAD, {"quotas.a": 999}, BAD, HOTFIX, Undo(5), Undo(2)],
         {"a": 10, "b": 20},
     ),
-    "the first dict after both": ([GOOD, BAD, HOTFIX, Undo(2), Undo(3), Undo(1)], {}),
+    "the first dict after both": ([GOOD, BAD, HOTFIX, Undo(3), Undo(2), Undo(1)], {}),
     "a dict under a hotfix": ([GOOD, BAD, HOTFIX, Undo(2)], {"a": 5, "b": 20}),
     "an entry after a later dict": ([GOOD, HOTFIX, BAD, Undo(3), Undo(2)], {"a": 10, "b": 20}),
     "a repeated dict": ([GOOD, BAD, BAD, Undo(2)], {"a": 10, "b": 20}),
@@ -71,6 +63,39 @@ def test_workers_get_the_earlier_values(tars_fleet: InMemoryFleet, steps: list[A
     live = tars_fleet.join(AppSettings)
     play(tars_fleet, steps)
     assert live.current.quotas == expected
+
+
+OVERLAPS = {
+    "a hotfix after its dict": ([GOOD, BAD, HOTFIX, Undo(2)], 3, {"a": 10, "b": 20}),
+    "a hotfix after its repeated dict": ([GOOD, BAD, BAD, HOTFIX, Undo(2)], 4, {"a": 10, "b": 20}),
+    "a second hotfix after the dict under both": ([GOOD, BAD, {"quotas.a": 7}, HOTFIX, Undo(2)], 4, {"a": 10, "b": 20}),
+    "an earlier dict under a kept hotfix": ([GOOD, BAD, {"quotas.a": 10}, Undo(2)], 1, {}),
+    "a rollback after one that went further back": ([GOOD, BAD, Undo(2), Undo(1)], 3, {"a": 0, "b": 0}),
+}
+
+
+@pytest.mark.parametrize(("steps", "undone", "expected"), OVERLAPS.values(), ids=OVERLAPS)
+def test_an_overlapped_undo_is_not_offered_and_names_a_return_that_works(tars_fleet, steps, undone, expected):
+    live = tars_fleet.join(AppSettings)
+    revisions = play(tars_fleet, steps)
+    with pytest.raises(PushError, match=f"the rollback in revision {revisions[-1]} overlaps it") as refusal:
+        tars_fleet.roll_back("app", revisions[undone - 1])
+    assert tars_fleet.last_epoch("app") == revisions[-1]
+    offered = [entry.epoch for entry in describe_page(tars_fleet, "app").history if entry.is_in_force]
+    assert revisions[-1] in offered
+    assert revisions[undone - 1] not in offered
+
+    target = re.search(r"`tars-settings rollback app --to (\d+)`", str(refusal.value))[1]
+    tars_fleet.roll_back("app", to=int(target))
+    assert live.current.quotas == expected
+
+
+def test_the_page_does_not_offer_a_restored_push_whose_undo_is_refused(tars_fleet):
+    tars_fleet.join(AppSettings, instance="one")
+    steps = [GOOD, BAD, HOTFIX, Undo(2), {"quotas.c": 1}]
+    revisions = play(tars_fleet, steps)
+    offered = {entry.epoch for entry in describe_page(tars_fleet, "app").history if entry.is_in_force}
+    assert offered == set(revisions[3:])
 
 
 def test_a_push_that_repeats_a_rollback_is_a_later_change(tars_fleet: InMemoryFleet) -> None:

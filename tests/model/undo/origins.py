@@ -110,10 +110,23 @@ class Ledger:
         """Return whether a rollback has taken a key's value away, and that still stands."""
         return rollback.undone in rollback.before[key].revisions and rollback.number in self.origins[key].revisions
 
+    def is_overlapped(self, number):
+        """Return whether a later undo has changed a revision's keys from further back, or around a kept entry."""
+        keys = set(self.keys_under(*self.revisions[number].keys))
+        for rollback in self.revisions.values():
+            if rollback.number <= number or not rollback.undone or rollback.is_temporary:
+                continue
+            pushed = self.keys_under(*rollback.keys)
+            has_kept_an_entry = any(rollback.number not in rollback.after[key].revisions for key in pushed)
+            if keys.intersection(pushed) and (rollback.undone < number or has_kept_an_entry):
+                return True
+        return False
+
     def return_to(self, number, target):
         later = [revision for revision in self.revisions.values() if revision.number > target]
         keys = [key for revision in later for key in revision.keys]
-        origins = {key: _restored(self.revisions[target].after[key], number) for key in self.keys_under(*keys)}
+        earlier = self.revisions[target].after if target else dict.fromkeys(self.origins, Origin())
+        origins = {key: _restored(earlier[key], number) for key in self.keys_under(*keys)}
         return self._write(number, origins, keys, returned_to=target)
 
     def _find_overrides(self, number):

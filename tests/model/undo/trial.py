@@ -5,12 +5,12 @@ the plans of all the others are judged too. A plan is only ever the result under
 """
 
 import math
+import re
 
 from tars_settings import PushError
 from tests.model.reference import UNSET, Entry
-from tests.model.undo.limits import find_limit
 from tests.model.undo.origins import UNPUBLISHED, Ledger
-from tests.model.undo.site import DEFAULT_ENTRY, KEYS, expected_values
+from tests.model.undo.site import KEYS, expected_values
 from tests.support.effects import operation
 
 CANCELLATION_S = 3
@@ -39,16 +39,9 @@ class Trial:
 
     @operation(count_revisions)
     def undo(self, operator, number):
-        """Judge the undo of a revision, and carry it out unless it is refused or needs a limit as an excuse."""
+        """Judge the undo of a revision, and carry it out unless it is refused."""
         fleet = self.site.operator(operator)
-        plan = self._plan(fleet.snapshot(self.scope), number)
-        if self._judge(number, plan) or plan is None:
-            return
-        # Under `Limit.SAME_VALUE`, a plan can push a value that a key already has. No worker would show that, but the
-        # fleet and the ledger would then disagree on where the value came from.
-        planned_keys = [entry.key for entry in _to_entries(plan.values, plan.unset, math.inf)]
-        expected_keys = self.ledger.undo(UNPUBLISHED, number).revisions[UNPUBLISHED].keys
-        if self.ledger.keys_under(*planned_keys) != self.ledger.keys_under(*expected_keys):
+        if self._judge(fleet.snapshot(self.scope), number) is None:
             return
         result = fleet.roll_back(self.scope, number)
         self._record(result, self.ledger.undo(result.epoch, number), f"{operator} undoes {number}")
@@ -68,35 +61,37 @@ class Trial:
         self._check_worker(self.ledger)
 
     def judge_every_undo(self, operator):
-        """Return the limits that the plans need as an excuse."""
+        """Return the revisions whose undo is refused, although some values still come from them."""
         snapshot = self.site.operator(operator).snapshot(self.scope)
-        limits = set()
-        for number in self.ledger.revisions:
-            limits |= self._judge(number, self._plan(snapshot, number))
-        return limits
+        refused = [number for number in self.ledger.revisions if self._judge(snapshot, number) is None]
+        return [number for number in refused if self.ledger.keys_from(number)]
 
-    def _plan(self, snapshot, number):
-        """Return the changes that would undo a revision, or None for a refusal."""
-        try:
-            return snapshot.plan_rollback(self.scope, number)
-        except PushError:
-            return None
-
-    def _judge(self, number, plan):
-        """Return the limits that a plan needs as an excuse. A refusal is right only if nothing is left to undo."""
-        planned = self.ledger
-        if plan is not None:
-            expires = 0 if plan.for_s else math.inf
-            planned = self.ledger.push(UNPUBLISHED, _to_entries(plan.values, plan.unset, expires))
-        actual = expected_values(planned, self.scope)
+    def _judge(self, snapshot, number):
+        """Check the changes that would undo a revision, and return them, or None for a refusal."""
         expected = expected_values(self.ledger.undo(UNPUBLISHED, number), self.scope)
-        limits = set()
-        for key in _find_differences(actual, expected):
-            pushed_key = key[:1] if key == DEFAULT_ENTRY else key
-            limit = find_limit(self.ledger, self.ledger.revisions[number], pushed_key, planned.value(pushed_key))
-            assert limit, self._report(f"undoing {number} plans {plan or 'a refusal'}", actual, expected)
-            limits.add(limit)
-        return limits
+        try:
+            plan = snapshot.plan_rollback(self.scope, number)
+        except PushError as error:
+            if expected != expected_values(self.ledger, self.scope):
+                self._judge_refusal(snapshot, number, error)
+            return None
+        self._check_plan(plan, expected, f"undoing {number}")
+        return plan
+
+    def _judge_refusal(self, snapshot, number, error):
+        """With values left to undo, only an overlap justifies a refusal. It must name a return that works."""
+        advice = re.search(rf"`tars-settings rollback {self.scope} --to (\d+)`", str(error))
+        assert advice, self._report(f"undoing {number} is refused without a way out: {error}", {}, {})
+        assert self.ledger.is_overlapped(number), self._report(f"undoing {number} is refused needlessly", {}, {})
+        target = int(advice[1])
+        assert target < number
+        expected = expected_values(self.ledger.return_to(UNPUBLISHED, target), self.scope)
+        self._check_plan(snapshot.plan_rollback(self.scope, to=target), expected, f"returning to {target}")
+
+    def _check_plan(self, plan, expected, action):
+        planned = self.ledger.push(UNPUBLISHED, _to_entries(plan.values, plan.unset, 0 if plan.for_s else math.inf))
+        actual = expected_values(planned, self.scope)
+        assert actual == expected, self._report(f"{action} plans {plan}", actual, expected)
 
     def _record(self, result, ledger, step):
         if result.is_unchanged:
