@@ -67,7 +67,7 @@ def test_digests_parse_only_the_statements_that_they_cover(tmp_path: Path, monke
     parsed, parse = list[str](), ast.parse
     with monkeypatch.context() as patch:
         patch.setattr(ast, "parse", lambda source: parsed.append(source) or parse(source))
-        found = digests(model)
+        found = digests(model).code
     del sys.modules["footprint_app"]
     assert found.keys() == {"field:volume", "default:volume", "files"}
     assert "LIMIT = 5" in parsed

@@ -55,8 +55,10 @@ class DryRun(NamedTuple):
     snapshot: Snapshot[Settings]
     attempt: Attempt[Settings]
     """The final validation. If it has an error, the startup fails."""
-    skipped: Mapping[str, str]
-    """The top-level fields that were exempted from validation, each with its error."""
+    skipped: Sequence[str]
+    """The top-level fields that were exempted from validation."""
+    errors: Mapping[str, str]
+    """The error of each setting that failed on a value other than a placeholder, in any of the attempts."""
     local: LocalValues
     with_all_pushes: Attempt[Settings]
     """The validation before any push is rejected. If a model validator always fails here, *attempt* has no pushes."""
@@ -88,8 +90,8 @@ class _Substitutes:
                 self._placeholders[key] = _placeholders(model, key)
         self.exempted_values: dict[str, Any] = {}
         """The unvalidated value of each exempted top-level field."""
-        self.exempted_errors: dict[str, str] = {}
-        """The error of each exempted top-level field."""
+        self.errors: dict[str, str] = {}
+        """The error of each setting that has failed on a value other than a placeholder."""
 
     def fill_in(self, known: LocalValues) -> LocalValues:
         """Return the local values with the current placeholder of each withheld one, which overrides the fleet."""
@@ -118,14 +120,15 @@ class _Substitutes:
             name = top_level_field(key)
             withheld = [other for other in self._placeholders if overlap(other, key)]
             replaceable = [other for other in withheld if len(self._placeholders[other]) > 1]
+            if not withheld and not problem.is_missing:
+                self.errors[key] = problem.message
             if replaceable:
                 self._placeholders[replaceable[0]].pop(0)
                 has_changed = True
-            elif name in self.exempted_errors:
+            elif name in self.exempted_values:
                 continue
             elif withheld or (not problem.is_missing and self._may_skip(key, key in keys_with_host_error)):
                 self.exempted_values[name] = _unvalidated(self._model, name, attempt.input.values)
-                self.exempted_errors[name] = problem.message
                 has_changed = True
         return has_changed
 
@@ -172,7 +175,8 @@ def dry_run(
             needs_retry = substitutes.work_around(attempt)
             if not needs_retry:
                 snapshot, chosen = select(model, resolver, assignments)
-                return DryRun(snapshot, chosen, substitutes.exempted_errors, local, with_all_pushes=attempt)
+                skipped = list(substitutes.exempted_values)
+                return DryRun(snapshot, chosen, skipped, substitutes.errors, local, with_all_pushes=attempt)
 
 
 def _placeholders(model: type[Settings], key: str) -> list[Any]:

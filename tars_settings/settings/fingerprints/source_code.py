@@ -4,6 +4,7 @@ import inspect
 import sys
 from types import FunctionType
 
+_LIBRARIES = {"pydantic", "pydantic_core", "pydantic_settings", "tars_settings", *sys.stdlib_module_names}
 _sources: dict[str, tuple[object, str]] = {}
 """Each module's spec and source, by name. `importlib.reload` replaces the spec, which marks the source as stale."""
 
@@ -20,6 +21,16 @@ def module_source(name: str) -> str:
             source = ""
         _sources[name] = spec, source
     return _sources[name][1]
+
+
+def is_library(module: str) -> bool:
+    """Return whether a module belongs to Python, pydantic or this library, and so has no code of the application."""
+    return module.partition(".")[0] in _LIBRARIES
+
+
+def own_source(module: str) -> str:
+    """Return the source of one of the application's modules. Empty for a library."""
+    return "" if is_library(module) else module_source(module)
 
 
 def function_source(function: FunctionType) -> str:

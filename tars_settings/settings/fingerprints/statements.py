@@ -36,15 +36,16 @@ class Statement(NamedTuple):
 
 
 class Outline:
-    """The top-level assignments and classes of a module."""
+    """The statements of a module, and its top-level assignments and classes."""
 
     def __init__(self, source: str) -> None:
+        self.statements = list(_iter_statements(source))
         self.classes: dict[str, list[Statement]] = {}
         """The statements of each class, including its decorators and header."""
         self._by_target: dict[str, list[Statement]] = {}
         decorators: list[Statement] = []
         body: list[Statement] | None = None
-        for statement in _iter_statements(source):
+        for statement in self.statements:
             if statement.depth:
                 if body is not None:
                     body.append(statement)

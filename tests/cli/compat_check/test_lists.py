@@ -48,7 +48,7 @@ def test_check_agrees_with_the_release(ann, workers, tmp_path, monkeypatch, fiel
     assert ("77" not in run_path("release.py")["App"](tools=PUSHED).model_dump_json()) == is_lost
 
     workers.join("one", run_path("running.py")["App"])
-    ann.type("push", "app", f"tools={json.dumps(PUSHED)}")
+    ann.type("push", "app", f"tools={json.dumps(PUSHED)}", "--no-strict")
     output = ann.type("check", "release:App", exit_code=4 if is_lost else 0)
     assert ("no longer reads the field limit in tools" in output) == is_lost
     assert "typo" not in output

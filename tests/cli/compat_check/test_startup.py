@@ -20,7 +20,6 @@ from tests.support.source_files import rewrite_module
 from tests.support.waiting import wait_until
 
 RUNNING = """
-import os
 from pydantic import BaseModel, Field, FilePath, SecretStr, field_validator, model_validator
 from tars_settings import Settings, fetch, join
 
@@ -38,23 +37,11 @@ class App(Settings, service="app", env_prefix="APP_", env_file=".env", env_neste
     token: SecretStr
     database: Database
     certificate: FilePath = "host.pem"
-    plugin: str = "host.pem"
     keys: dict[str, SecretStr] = {}
-
-    @field_validator("plugin")
-    @classmethod
-    def exists(cls, path):
-        assert os.path.exists(path)
-        return path
 
     @model_validator(mode="after")
     def needs_tls(self):
         assert self.stage != "production" or self.origin.startswith("https:")
-        return self
-
-    @model_validator(mode="after")
-    def is_issued(self):
-        assert self.token.get_secret_value().startswith("tok-")
         return self
     # more
 
@@ -75,6 +62,10 @@ RULE = """@model_validator(mode="after")
     def a_rule(self):
         assert {}
         return self"""
+TOKEN_RULE = """@field_validator("token")
+    def is_issued(cls, token):
+        assert token.get_secret_value().startswith("{}")
+        return token"""
 Edit = tuple[str, str]
 SAME: Edit = ("", "")
 FEWER_THREADS = ("threads: int = 1", "threads: int = Field(1, le=4)")
@@ -100,9 +91,11 @@ class Site:
         )
 
     @contextmanager
-    def worker(self, program: str = RUNNING) -> Iterator[None]:
-        command = [sys.executable, "app.py"]
-        (self._host / "app.py").write_text(program + "with join(settings):\n    open(0).read()\n")
+    def worker(self, program: str = RUNNING, before_joining: str = "") -> Iterator[None]:
+        command = [sys.executable, "main.py"]
+        rewrite_module(self._host / "app.py", program)
+        main = f"from app import join, settings\n{before_joining}\nwith join(settings):\n    open(0).read()\n"
+        (self._host / "main.py").write_text(main)
         with subprocess.Popen(command, cwd=self._host, env=self._environment, stdin=subprocess.PIPE):
             self._workers.wait_for("one", "app")
             wait_until(lambda: self._state() == "ready")
@@ -148,12 +141,12 @@ REJECTED = [
     NEW_PREFIX,
     NO_REGION,
     NO_PASSWORD,
+    ("# more", RULE.format("self.threads < 5")),
 ]
 LOSING_A_VALUE = [("threads: int = 1", 'threads: int = Field(1, alias="THREADS")')]
 UNVERIFIED = [
-    ("# more", RULE.format("self.threads < 5")),  # `is_issued` fails first, on a placeholder.
     ("token: SecretStr", "token: SecretStr = Field(min_length=20)"),
-    ('"tok-"', '"key-"'),
+    ("# more", TOKEN_RULE.format("key-")),
     ("# more", "prepared: int"),
     ('FilePath = "host.pem"', 'FilePath = "other.pem"'),
     (KEYS, "dict[str, SecretStr] = Field({}, max_length=1)"),
@@ -194,7 +187,7 @@ def test_what_was_not_checked_is_named(site: Site) -> None:
     with site.worker():
         _, report = site.check(SAME)
     keys = {it["key"] for it in report["not_checked"]}
-    assert keys == {"token", "database.password", "certificate", "plugin", "keys", ""}
+    assert keys == {"token", "database.password", "certificate", "keys"}
     assert report["not_set"] == ["database.password", "token"]
 
 
@@ -233,9 +226,9 @@ def test_without_a_writer_key_forbidding_unknown_values_fails(site: Site, tmp_pa
 
 
 def test_a_release_that_is_already_on_disk_does_not_count_as_running(site: Site) -> None:
-    edit = ('"tok-"', '"key-"')
-    with site.worker(RUNNING + f"open(__file__, 'w').write({RUNNING.replace(*edit)!r})\n"):
-        assert [site.check(it)[0] for it in (SAME, edit)] == [0, 5]
+    same, edit = ("# more", TOKEN_RULE.format("tok-")), ("# more", TOKEN_RULE.format("key-"))
+    with site.worker(RUNNING.replace(*same), f"open('app.py', 'w').write({RUNNING.replace(*edit)!r})"):
+        assert [site.check(it)[0] for it in (same, edit)] == [0, 5]
     assert not site.starts(edit)
 
 

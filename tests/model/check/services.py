@@ -56,10 +56,10 @@ class Service:
         else:
             self.dotenv[self.running.get_variable(setting)] = str(value)
 
-    def is_local(self, role: str) -> bool:
-        """Return whether the worker gets a value from its environment or its dotenv file."""
-        pushed_roles = {setting.role for setting in self.running.settings if setting.key in self.pushed}
-        return role in self.in_use and role not in pushed_roles
+    @property
+    def fails_in_ci(self) -> bool:
+        """Whether a validator of the running class needs a secret or a file that only the worker has."""
+        return "certificate" in self.in_use or any(rule.fails_in_ci for rule in self.running.rules)
 
     def __str__(self) -> str:
         return f"pushed: {self.pushed}\nvariables: {self.variables}\n.env: {self.dotenv}\nkey: {self.has_writer_key}"

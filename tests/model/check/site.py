@@ -59,9 +59,6 @@ class Report(NamedTuple):
     exit_code: int
     output: str
 
-    def has_note(self, section: str, text: str) -> bool:
-        return any(text in finding["note"] for finding in json.loads(self.output)[section])
-
 
 class Site:
     """One service in a fleet of its own. Use `open_site`."""

@@ -144,6 +144,10 @@ def release(load: Load, edits: Mapping[str, str] = {}) -> Any:
     return load(application).App
 
 
+def code_digests(model: Any) -> dict[str, str]:
+    return digests(model).code
+
+
 def changed(before: dict[str, str], after: dict[str, str]) -> set[str]:
     return {name for name, _ in before.items() ^ after.items()}
 
@@ -173,17 +177,17 @@ def test_each_digest_lists_the_fields_that_its_code_mentions(load: Load) -> None
     ],
 )
 def test_an_edit_changes_only_the_digest_of_the_code_that_uses_it(load: Load, affected: dict[str, str]) -> None:
-    before = digests(release(load))
-    assert changed(before, digests(release(load, dict.fromkeys(affected, "999")))) == set(affected.values())
+    before = code_digests(release(load))
+    assert changed(before, code_digests(release(load, dict.fromkeys(affected, "999")))) == set(affected.values())
 
 
 def test_unrelated_code_layout_and_the_environment_change_no_digest(
     load: Load, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = digests(release(load))
+    before = code_digests(release(load))
     monkeypatch.setenv("RELEASE_LIMIT", "5")
     edits = dict.fromkeys(("201", "210", "212", "213", "hunter2"), "999") | {"def helper": "\n\ndef   helper"}
-    assert digests(release(load, edits)) == before
+    assert code_digests(release(load, edits)) == before
 
 
 def test_a_digest_describes_the_running_code_after_a_deployment_replaces_its_files(load: Load, tmp_path: Path) -> None:
@@ -198,12 +202,12 @@ class App(Settings):
     size: Annotated[int, AfterValidator(release_helpers.shared)] = 0
     host: str = os.getenv("HOST", "")
 """
-    before = digests(load(source).App)
+    before = code_digests(load(source).App)
     load(HELPERS, "release_helpers")
     model = load(source).App
     for path in tmp_path.glob("*.py"):
         path.write_text("def replaced(): pass\n" * 20)
-    assert digests(model) == before
+    assert code_digests(model) == before
 
 
 @pytest.mark.parametrize(("edited", "is_covered"), [(MAX_HELPERS, True), (MAX_HELPERS + 1, False)])
@@ -216,8 +220,8 @@ from pydantic import AfterValidator, BaseModel
 class App(BaseModel):
     size: Annotated[int, AfterValidator(f0)]
 """
-    before = digests(load(source).App)
-    after = digests(load(source.replace(f"return f{edited + 1}(", f"return -f{edited + 1}(")).App)
+    before = code_digests(load(source).App)
+    after = code_digests(load(source.replace(f"return f{edited + 1}(", f"return -f{edited + 1}(")).App)
     assert (before != after) is is_covered
 
 
@@ -232,13 +236,13 @@ class App(pydantic.BaseModel):
     def _check(self):
         return {call}(self)
 """
-        return digests(load(source).App)
+        return code_digests(load(source).App)
 
     assert digest("min") == digest("min") != digest("max")
 
 
 def digests_of_field(annotation: Any) -> dict[str, str]:
-    return digests(create_model("App", value=(annotation, ...)))
+    return code_digests(create_model("App", value=(annotation, ...)))
 
 
 @pytest.mark.parametrize(
@@ -278,7 +282,7 @@ def test_a_function_is_read_from_its_own_file_whatever_module_it_claims(load: Lo
 
 def test_the_digest_of_the_files_depends_on_the_options_and_not_on_their_spelling(load: Load) -> None:
     def digest(definition: str) -> str:
-        return digests(load(f"from tars_settings import Settings\nclass App{definition}\n").App)["files"]
+        return code_digests(load(f"from tars_settings import Settings\nclass App{definition}\n").App)["files"]
 
     spellings = [
         "(Settings, env_file='a'): pass",
@@ -287,3 +291,70 @@ def test_the_digest_of_the_files_depends_on_the_options_and_not_on_their_spellin
     ]
     assert len(set(map(digest, spellings))) == 1
     assert digest(spellings[0]) != digest("(Settings, secrets_dir='a'): pass")
+
+
+WITH_CONTEXT = """
+from typing import ClassVar
+from pydantic import BaseModel, RedisDsn, field_validator
+from tars_settings import Settings
+import release_tables
+from release_constants import PREFIX
+from release_unused import UNUSED
+try:
+    from ..release_constants import PREFIX
+except ImportError:
+    pass
+
+class Limits(BaseModel):
+    length: int = 300
+
+class Database(BaseModel):
+    pool: int = 301
+
+class App(Settings):
+    SUFFIX: ClassVar[str] = "302"
+    database: Database = Database()
+    cache: RedisDsn
+    key: str = "303"
+    # more
+
+    @field_validator("key")
+    @classmethod
+    def is_issued(cls, key):
+        assert key.startswith(PREFIX) and key.endswith(cls.SUFFIX) and len(key) < Limits().length
+        if key:
+            assert key not in release_tables.REVOKED
+        return key
+"""
+IMPORTED = {
+    "release_constants": "PREFIX = '304'",
+    "release_tables": "REVOKED = ['305']",
+    "release_unused": "UNUSED = '306'",
+}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "affected"),
+    [
+        pytest.param("300", "999", {"field:key"}, id="a field of a model that is no setting"),
+        pytest.param("302", "999", {"field:key"}, id="class attribute"),
+        pytest.param("304", "999", {"field:key"}, id="imported constant"),
+        pytest.param("305", "999", {"field:key"}, id="constant of an imported module"),
+        pytest.param("        return key", "            return key", {"field:key"}, id="indentation"),
+        pytest.param("RedisDsn", "HttpUrl", {"field:cache"}, id="URL schemes"),
+        pytest.param("301", "999", set(), id="nested setting"),
+        pytest.param("303", "999", set(), id="setting"),
+        pytest.param("306", "999", set(), id="unrelated module"),
+        pytest.param("# more", 'rate: int = 1\n    """Per second."""  \n    # A comment', set(), id="new setting"),
+        pytest.param("import ClassVar", "import ClassVar, Literal", set(), id="import from a library"),
+    ],
+)
+def test_an_edit_around_a_validator_changes_only_its_context(load, old, new, affected):
+    def digest(old, new, name):
+        for module, source in IMPORTED.items():
+            load(source.replace(old, new), module)
+        return digests(load(WITH_CONTEXT.replace(old, new), name).App)
+
+    before, after = digest("", "", "on_worker"), digest(old, new, "in_check")
+    assert before.code == after.code
+    assert changed(before.context, after.context) == affected
