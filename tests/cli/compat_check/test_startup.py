@@ -204,7 +204,7 @@ def test_without_a_writer_key_only_changes_to_local_settings_fail(site: Site, tm
     looser = ("retries: int = 3", "retries: int = Field(3, le=5)")
     with site.worker():
         codes = [site.check(edit, reader)[0] for edit in (SAME, looser, FEWER_THREADS, NO_REGION, NO_DEFAULT)]
-    assert codes == [0, 0, 5, 5, 1]
+    assert codes == [0, 0, 5, 4, 1]
 
 
 def test_an_offline_worker_fails_only_a_changed_release(site: Site) -> None:
@@ -220,7 +220,9 @@ def test_an_offline_worker_fails_only_a_changed_release(site: Site) -> None:
 def test_without_a_writer_key_forbidding_unknown_values_fails(site: Site, tmp_path: Path) -> None:
     reader = Person("reader", tmp_path, site.ci.fleet)
     with site.worker():
-        assert site.check(NO_PASSWORD, reader)[0] == 5
+        exit_code, report = site.check(NO_PASSWORD, reader)
+    assert exit_code == 4
+    assert "which the release forbids" in json.dumps(report["unverified"])
     with site.worker(RUNNING.replace('service="app"', 'service="app", extra="ignore"')):
         assert site.check(SAME, reader)[0] == 5
 
