@@ -8,7 +8,7 @@ from tars_settings.fleet.apply.scopes import EMPTY_SECTION, with_unlisted
 from tars_settings.fleet.apply.sections import find_half_pruned, has_plain_part, will_be_off
 from tars_settings.fleet.apply.undone import find_repeats
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.push.cautions import Caution, find_pruning_cautions, find_standing_advice
+from tars_settings.fleet.push.cautions import Caution, find_standing_advice
 from tars_settings.fleet.push.plan import PlannedPush
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet
@@ -67,7 +67,6 @@ def _check_pruning(
 ) -> Iterator[Caution]:
     """Yield a caution if pruning would erase a secret, or would keep more than secrets."""
     pruning = find_pruning(snapshot, scope, wanted)
-    yield from find_pruning_cautions(snapshot, scope, pruning.unset)
     for key in find_half_pruned(snapshot, planned, scope, wanted.values, pruning.unset):
         text = f"--prune keeps a secret in {key} of {scope}, so {key} would stay on, with default fields."
         yield Caution(text, f"To turn it off, run {_format_unset(scope, key)}.")
