@@ -217,6 +217,14 @@ def test_an_offline_worker_fails_only_a_changed_release(site: Site) -> None:
     assert [site.check(edit)[0] for edit in edits] == [5, 5, 5, 5, 1]
 
 
+def test_a_new_setting_is_not_checked_on_an_offline_worker(site: Site) -> None:
+    with site.worker():
+        pass
+    code, report = site.check(("# more", "attempts: int = 3"))
+    assert code == 0
+    assert "attempts" in [it["key"] for it in report["not_checked"]]
+
+
 def test_without_a_writer_key_forbidding_unknown_values_fails(site: Site, tmp_path: Path) -> None:
     reader = Person("reader", tmp_path, site.ci.fleet)
     with site.worker():
