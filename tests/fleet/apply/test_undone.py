@@ -38,8 +38,28 @@ def test_a_rolled_back_removal_is_not_repeated(tars_fleet, commit, live):
 def test_the_value_of_an_aborted_rollout_is_not_pushed(tars_fleet, commit, live):
     live.on_change(lambda change: 1 / change.new.rate)
     assert not tars_fleet.roll_out("app", {"rate": 0}, canary=["canary"], bake_s=0).is_ok
-    assert "rolled back" in commit({"rate": 0}, exit_code=1)
+    assert "A rollout of this change to rate of app was aborted" in commit({"rate": 0}, exit_code=1)
     assert live.current.rate == 2
+
+
+def test_the_refusal_after_an_idle_rollout_does_not_quote_its_outcome(tars_fleet, commit, live):
+    with live.track("requests"):
+        pass
+    rollout = tars_fleet.roll_out("app", {"rate": 3}, canary=["canary"], bake_s=0).rollout
+    assert rollout.state == "aborted"
+    output = commit({"rate": 3}, exit_code=1)
+    assert rollout.outcome not in output
+    assert "add --no-strict" in output
+    commit({"rate": 3}, "--no-strict")
+    assert live.current.rate == 3
+
+
+def test_the_refusal_allows_for_a_commit_that_was_reverted_and_made_again(tars_fleet, commit, live):
+    commit({"rate": 22})
+    tars_fleet.roll_back("app")
+    commit({"rate": 2})
+    output = commit({"rate": 22}, exit_code=1)
+    assert "unless you mean to make this change again. To push anyway, add --no-strict." in output
 
 
 def test_a_partial_revert_is_applied(tars_fleet, commit, live):
