@@ -15,7 +15,7 @@ from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.display import Difference, format_key
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.preview import describe_caveats, diff_plan, preview_plan, summarize_impact, with_plans
-from tars_settings.fleet.push import PlannedPush, with_current_names
+from tars_settings.fleet.push import PlannedPush, Renames, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot, format_value, masked_settings
 from tars_settings.protocol.names import overlap
 
@@ -38,12 +38,28 @@ def _preview(fleet: Fleet, plan: PlannedPush, snapshot: FleetSnapshot, after: Fl
     summary = summarize_impact(effects.impact, is_invalid=bool(plan.objections))
     lines = [Line(Span(scope, "strong"), "  ", Span(summary, "dim"))]
     lines += diff_lines(effects.differences, formatter)
-    lines += [Line(Span(f"  = {format_key(snapshot, scope, key)}: unchanged", "dim")) for key in effects.unchanged]
+    lines += _format_unchanged(snapshot, plan, effects.unchanged)
     lines += impact_lines(describe_caveats(snapshot, effects))
     # Only --json prints the whole values. Skip them otherwise, because finding them can take a query to a worker.
     changes = _whole_values(fleet, snapshot, after, plan) if is_json() else []
     data = {"scope": scope, "changes": changes, **to_builtins(effects)}
     return Result(data, lines, plan.objections)
+
+
+def _format_unchanged(snapshot: FleetSnapshot, plan: PlannedPush, keys: Sequence[str]) -> list[Line]:
+    """Return the lines for keys whose values stay the same. A move to a new name gets one line for both names."""
+    renames, label = Renames(snapshot, plan.scope), partial(format_key, snapshot, plan.scope)
+    moves = {}
+    for new, value in plan.changes.values.items():
+        if old := renames.find_old_name(new, value):
+            moves[old] = moves[new] = Line(f"  ~ {label(new)}: moves from {old}, with the same value")
+    lines = []
+    for key in keys:
+        if key not in moves:
+            lines.append(Line(Span(f"  = {label(key)}: unchanged", "dim")))
+        elif moves[key] not in lines:
+            lines.append(moves[key])
+    return lines
 
 
 def format_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Line]:

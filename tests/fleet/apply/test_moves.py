@@ -52,6 +52,29 @@ def test_both_names_get_the_value_while_the_old_release_may_run(tars_fleet, comm
     assert tars_fleet.join(Final, instance="d").current.gate == value
 
 
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_a_dry_run_shows_a_move_as_one_setting(tars_fleet, commit, is_offline):
+    old = tars_fleet.join(Old, instance="a")
+    commit({"threshold": 60})
+    tars_fleet.join(Both, instance="b")
+    if is_offline:
+        old.close()
+    output = commit({"gate": 60}, "--dry-run", exit_code=4)
+    assert output.count("~ gate: moves from threshold, with the same value") == 1
+    assert "unchanged" not in output
+    assert "1 setting to change" in output
+
+
+def test_an_unset_of_the_old_name_is_applied_while_another_scope_has_that_name(tars_fleet, tmp_path):
+    with closing(tars_fleet.join(Old, instance="a")):
+        tars_fleet.push("app", {"threshold": 60})
+        tars_fleet.push("app@a", {"threshold": 70})
+    tars_fleet.join(Final, instance="a")
+    output = Person("ann", tmp_path).type("unset", "app", "threshold")
+    assert "1 of 1 worker applied it" in output
+    assert "no setting" not in output
+
+
 def test_an_outdated_value_under_the_new_name_is_replaced(tars_fleet, commit):
     tars_fleet.join(Both, instance="a")
     tars_fleet.push("app", {"gate": 50})
