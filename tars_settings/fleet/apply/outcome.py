@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from tars_settings.fleet.apply.comparison import DesiredScope, find_pruning
 from tars_settings.fleet.observer.observer import Observer
+from tars_settings.fleet.push.handover import HandoverTracker
 from tars_settings.fleet.push.publisher import Timeouts
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot import FleetSnapshot, Note
@@ -53,27 +54,36 @@ def wait_for_workers(
 ) -> list[Note]:
     """Block until the online workers have finished with the values of these scopes. Return those that have not.
 
-    A worker needs to be finished only once. In a busy fleet, there may be no moment at which all of them are.
-    *wait_for_news* is `Fleet.wait_for_news`.
+    A worker needs to be finished only once. In a busy fleet, there may be no moment at which all of them are. If a
+    process exits cleanly in the middle of a call, its host owes that call. *wait_for_news* is `Fleet.wait_for_news`.
     """
     start_s, news = time.monotonic(), wait_for_news(None, 0)
-    notes = _find_unfinished(observer.snapshot(), scopes)
-    awaited_at_start = {note.worker for note in notes}
+    handovers = HandoverTracker(lambda push: push.scope in scopes, observer.client.runtime.reconnect_wait_s)
+    snapshot = observer.snapshot()
+    notes = _find_unfinished(snapshot, scopes)
+    handover = handovers.update(snapshot.workers(), (), start_s)
+    ever_awaited = set[str]()
     while notes:
+        awaited = {note.worker for note in notes}
+        ever_awaited |= awaited
         is_unacknowledged = any(note.kind == "waiting" for note in notes)
         timeout_s = timeouts.acknowledgements_s if is_unacknowledged else timeouts.callbacks_s
         left_s = start_s + timeout_s - time.monotonic()
         if left_s <= 0:
             break
-        news = wait_for_news(news, left_s)
-        awaited = {note.worker for note in notes}
-        notes = [note for note in _find_unfinished(observer.snapshot(), scopes) if note.worker in awaited]
+        news = wait_for_news(news, min(left_s, max(0.0, handover.next_s - time.monotonic())))
+        snapshot = observer.snapshot()
+        handover = handovers.update(snapshot.workers(), observer.departures(start_s), time.monotonic())
+        own = [note for note in _find_unfinished(snapshot, scopes) if note.worker in awaited]
+        owed = [Note(call.worker, "running", message=call.message) for call in handover.owed]
+        notes = list(dict.fromkeys([*own, *owed]))
 
-    # A worker that was killed is no longer online, but has not finished. The values may be what killed it.
+    # A worker that crashed or was killed is no longer online, but has not finished. The values may be the cause.
     for departure in observer.departures(start_s):
         worker = departure.worker
-        is_killed = worker.name in awaited_at_start and not departure.is_clean
-        if is_killed and _list_open_work(observer.snapshot(), worker, scopes):
+        if worker.name not in ever_awaited or departure.is_clean:
+            continue
+        if departure.crash or _list_open_work(observer.snapshot(), worker, scopes):
             notes.append(Note(worker.name, "left"))
     return notes
 

@@ -21,18 +21,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from tars_settings.fleet.observer.observer import Departure
+from tars_settings.fleet.push.handover import SETTLE_S
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.rollout.monitor import identify
 from tars_settings.fleet.snapshot.calls import Call, calls_failed_at_crash, failed_calls, running_calls
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.workers import Worker, is_pod
-
-SETTLE_S = 4.0
-"""How long a new process gets to report its first load, and a process whose callback has ended to restart.
-
-Otherwise a stage would judge a host at the very moment at which it only looks idle. The manual promises three seconds
-in which to begin a load, and a worker lists a call one second after it has begun.
-"""
 
 
 @dataclass
@@ -187,6 +181,7 @@ class Loads:
             return
         host.ended_in_older[worker.status.run] = process.ended
         if just_ended:
+            # The callback may have asked for a restart, so give the process time to exit.
             host.settles_at_s = now_s + SETTLE_S
 
 
