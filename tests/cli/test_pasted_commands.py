@@ -67,5 +67,5 @@ def test_the_apply_that_push_advises_names_its_file(ann, join, tmp_path, name):
 def test_an_argument_that_a_hint_advises_names_its_entry(ann, join, name, typed, advised):
     join("a", App)
     output = ann.run("push", "app", f"options.{name}{typed}").output
-    hint = re.search(f"[Uu]se (?:JSON such as )?(.*?{advised})", output)[1]
+    hint = re.search(f"(?:[Uu]se|Write) (?:JSON such as )?(.*?{advised})", output)[1]
     assert read_arguments(hint) == [f"options.{name}{advised}"]

@@ -183,7 +183,7 @@ def test_the_child_serves_pushed_values_or_status_says_that_it_does_not(child: s
     assert host.served["api_key"] == "s3cret-key"
     assert not [name for name in host.served["names"] if name.startswith("TARS_SETTINGS_")]
 
-    ann.type("push", "web", "greeting=grüß dich", 'origins=["a", "b,c"]', "api_key:=null")
+    ann.type("push", "web", "greeting=grüß dich", 'origins=["a", "b,c"]', "api_key:=null", "--no-strict")
     host.wait_until_serving("grüß dich")
     assert (host.served["origins"], host.served["api_key"]) == (["a", "b,c"], None)
 

@@ -12,6 +12,7 @@ import pytest
 
 from tests.integrations.servers import TIMEOUT_S, kill_group
 from tests.support import slow_loads
+from tests.support.held_callbacks import without_callback_wait
 from tests.support.port_ranges import free_port
 from tests.support.slow_loads import damage, has_begun, hold, loaded, release
 from tests.support.waiting import wait_until
@@ -120,7 +121,7 @@ def server(request, operator):
     ("name", "integration"), [("gunicorn", EARLY_WSGI), ("celery", CELERY)], ids=["wsgi", "celery"]
 )
 def test_an_idle_pool_process_that_is_forked_during_the_call_at_startup_loads_the_model(operator, name, integration):
-    push = operator.push("stt", {"model": "base"}, force=True)
+    push = without_callback_wait(operator).push("stt", {"model": "base"}, force=True)
     hold("base")
     with run_server(name, HEAD + "model = Stt().model\n" + integration, operator):
         (pool_process,) = children()
@@ -133,7 +134,7 @@ def test_an_idle_pool_process_that_is_forked_during_the_call_at_startup_loads_th
 def test_a_pool_process_that_is_forked_during_a_load_loads_the_new_model(operator, server):
     (first,) = children()
     hold("base")
-    push = operator.push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
+    push = without_callback_wait(operator).push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
     os.kill(first, signal.SIGKILL)
     wait_until(lambda: len(children()) == 2, TIMEOUT_S)
     (replacement,) = children() - {first}
@@ -147,7 +148,7 @@ def test_a_pool_process_that_is_forked_during_a_load_loads_the_new_model(operato
 def test_a_pool_process_that_is_forked_after_a_failed_load_reports_it(operator, server):
     (first,) = children()
     damage("cut")
-    push = operator.push("stt", {"model": "cut"}, timeout_s=TIMEOUT_S)
+    push = without_callback_wait(operator).push("stt", {"model": "cut"}, timeout_s=TIMEOUT_S)
     wait_until(lambda: len(operator.follow_push("stt", push.epoch).failed) == 2, TIMEOUT_S)
     runs = {worker.status.run for worker in operator.workers("stt")}
     os.kill(first, signal.SIGKILL)
@@ -171,11 +172,11 @@ def test_importing_the_hooks_outside_gunicorn_makes_no_pool():
 def check_that_helpers_do_not_repeat_the_call(operator):
     (pool_process,) = children()
     hold("forks")
-    operator.push("stt", {"model": "forks"}, timeout_s=TIMEOUT_S)
+    without_callback_wait(operator).push("stt", {"model": "forks"}, timeout_s=TIMEOUT_S)
     wait_until(lambda: has_begun("forks") and online_count(operator) == 1 + len(children()) >= 4, TIMEOUT_S)
     release("forks")
     helpers = children() - {pool_process}
-    operator.push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
+    without_callback_wait(operator).push("stt", {"model": "base"}, timeout_s=TIMEOUT_S)
     wait_until(lambda: all(map(loaded, helpers)), TIMEOUT_S)
     assert {tuple(loaded(helper)) for helper in helpers} == {("base",)}
 
@@ -197,12 +198,12 @@ def test_a_process_that_a_first_load_starts_does_not_repeat_the_call_of_another_
     hold("base")
     with run_server("gunicorn", HEAD + FORKING_FIRST_LOAD, operator, wait_for_pool=False):
         wait_until(Path("subscribed").exists, TIMEOUT_S)
-        operator.push("stt", {"model": "base"}, force=True)
+        without_callback_wait(operator).push("stt", {"model": "base"}, force=True)
         wait_until(lambda: online_count(operator) == 1 + len(children()) == 3, TIMEOUT_S)
         helper = int(Path("helper").read_text())
         (pool_process,) = children() - {helper}
         release("base")
         wait_until(lambda: loaded(pool_process) == ["base"], TIMEOUT_S)
-        operator.push("stt", {"model": "small"}, timeout_s=TIMEOUT_S)
+        without_callback_wait(operator).push("stt", {"model": "small"}, timeout_s=TIMEOUT_S)
         wait_until(lambda: "small" in loaded(helper), TIMEOUT_S)
         assert loaded(helper) == ["small"]

@@ -100,7 +100,7 @@ def test_no_dry_run_publishes_anything(
 ) -> None:
     files = {"values": tmp_path / "values.yaml", "fleet": tmp_path / "fleet.yaml"}
     files["values"].write_text("level: 8")
-    files["fleet"].write_text("api: {rate: 8}\napi@canary: {rate: 9}")
+    files["fleet"].write_text("api: {rate: 8}\napi@canary: {level: 9}")
     fields = {**files, "latest": tars_fleet.snapshot().last_epoch("api")}
     before = journals(tars_fleet)
     for command, exit_code in BRANCHES.items():

@@ -290,7 +290,7 @@ def test_a_value_stays_masked_if_only_its_old_name_sounds_secret(ann, start, tar
     old.close()
     assert start(After, "a").current.ident == "sesame"
     for command in (["get", "api", "ident"], ["explain", "api@a"], ["history", "api"], ["list", "--save", "-"]):
-        assert "sesame" not in ann.type(*command), command
+        assert "sesame" not in ann.type(*command, exit_code=5 if command[0] == "get" else 0), command
 
 
 class Redis(Settings, service="api", env_prefix="REDIS_"):
@@ -365,7 +365,8 @@ def test_a_read_warns_if_the_worker_does_not_respond(ann, start, tars_fleet, set
     report(tars_fleet, "silent", tars_fleet.workers()[0].status)
     set_runtime(tars_fleet.config.broker, query_timeout_s=0.0)
     result = ann.run(read[0], "api@silent", *read[1:])
-    assert (result.exit_code, result.stderr) == (0, "api@silent did not respond, and may hold other values.\n")
+    assert result.stderr == "api@silent did not respond, and may hold other values.\n"
+    assert result.exit_code == (5 if read[0] == "get" else 0)
 
 
 @pytest.mark.parametrize("read", READS, ids=" ".join)

@@ -63,11 +63,9 @@ NEEDS_ROOT_KEY = dict.fromkeys(WITHOUT_ROOT_KEY, Refusal(3, "this needs the root
 NEEDS_FLEET_WIDE_KEY = dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "this needs the fleet-wide key"))
 CANNOT_READ_TTS = dict.fromkeys(WITH_SERVICE_KEY, Refusal(1, "not readable with this fleet key"))
 
-SHOWS_DEFAULT = Difference(adds=("value: 1", "This shows the default instead"), omits=("value: 9",))
+SHOWS_DEFAULT = Difference(adds=("value: 1", "This shows the default instead"), omits=("value: 9",), exit_code=5)
 QUERY_TIMES_OUT = replace(SHOWS_DEFAULT, adds=(*SHOWS_DEFAULT.adds, "did not respond"), is_certain=False)
 OTHER_OPERATORS = Difference(adds=("so check with: operator",), omits=("so check with: ci, ben",))
-
-PUSH_RESULT = ('scope: "_all"', 'applied: "stt-worker@kitchen"', "is_stored", "is_final", "is_unchanged", "is_ok")
 
 NEW_RATE = {"stt-worker": {"rate": 3}}
 DEFAULT_RATE = {"stt-worker": {"rate": 1}}
@@ -125,11 +123,7 @@ ROWS = [
         NEEDS_WRITER_KEY
         | {
             Condition.CI: Refusal(1, "ci may not set language in _all"),
-            Condition.SERVICE_KEY: Difference(
-                adds=("workers of other services are not checked", *PUSH_RESULT),
-                omits=("tts@hall would reject language", "add --force"),
-                changes={"stt-worker": {"language": "la"}},
-            ),
+            Condition.SERVICE_KEY: Refusal(1, "workers of other services are not checked"),
         },
         exit_code=1,
     ),

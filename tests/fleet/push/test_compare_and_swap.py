@@ -202,6 +202,7 @@ def test_apply_does_not_overwrite_a_late_change(
     live = fleet.join(AppSettings)
     monkeypatch.setattr(renames, "diff_values", lambda *arguments: (reconnect(), compare(*arguments))[1])
     assert "ben (test) has changed a of app" in ann.type("apply", file, exit_code=1)
+    monkeypatch.setattr(renames, "diff_values", compare)
     ann.type("apply", file)
     assert live.current.a == "ann"
 

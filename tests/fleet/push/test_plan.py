@@ -66,10 +66,10 @@ def test_the_drift_check_names_the_scopes_that_it_does_not_compare(
     tars_fleet.push("api@web", {"rate": 3})
     tars_fleet.push("other", {"rate": 4})
     file.write_text('{"api": {"rate": 1}}')
-    output = ann.type("apply", file, "--prune", "--dry-run")
+    output = ann.type("apply", file, "--prune", "--dry-run", "--no-strict")
     assert "the values of api@berlin, api@web." in output
     assert "in the scopes that it lists" in output
-    ann.type("apply", file, "--prune")
+    ann.type("apply", file, "--prune", "--no-strict")
     assert live.current.rate == 3
 
 

@@ -39,17 +39,19 @@ def edit(
 ) -> Edit:
     """Submits an edited value, and returns the response or the output."""
 
-    def with_api(scope: str, key: str, value: Any, *, is_refused: bool = False) -> str:
+    def with_api(scope: str, key: str, value: Any, *, is_refused: bool = False, strict: bool = True) -> str:
         client = TestClient(create_app(tars_fleet, lambda _: "ann"))
-        response = client.post("/api/push", json={"scope": scope, "texts": {key: json.dumps(value)}})
+        response = client.post("/api/push", json={"scope": scope, "texts": {key: json.dumps(value)}, "strict": strict})
         assert response.is_client_error if is_refused else response.is_success, response.text
         return response.text
 
-    def with_editor(scope: str, key: str, value: Any, *, is_refused: bool = False) -> str:
+    def with_editor(scope: str, key: str, value: Any, *, is_refused: bool = False, strict: bool = True) -> str:
         line = f"{key} = {json.dumps(value)}"
         program = f"import sys; print({line!r}, file=open(sys.argv[1], 'a'))"
         monkeypatch.setenv("VISUAL", shlex.join([sys.executable, "-c", program]))
-        output = Person("ann", tmp_path).type("edit", scope, exit_code=int(is_refused))
+        output = Person("ann", tmp_path).type(
+            "edit", scope, "--strict" if strict else "--no-strict", exit_code=int(is_refused)
+        )
         if is_refused:
             rmtree(Path(output.splitlines()[-1].removeprefix("Your edits are saved in ")).parent)
         return output
@@ -99,7 +101,7 @@ def test_removing_an_override_restores_the_inherited_secret(
 ) -> None:
     tars_fleet.push("app", {"api_keys": {"mail": "mail-old", "pay": "pay-old"}})
     tars_fleet.push("app@berlin", {"api_keys.pay": "pay-own"})
-    edit("app@berlin", "api_keys", {"mail": "mail-old"})
+    edit("app@berlin", "api_keys", {"mail": "mail-old"}, strict=False)  # It erases the group's own secret.
     assert reveal(live.current.api_keys) == {"mail": "mail-old", "pay": "pay-old"}
 
 

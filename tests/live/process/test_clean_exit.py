@@ -130,7 +130,8 @@ with join(Api) as live:
     assert (result.applied, result.offline, result.is_ok) == ((), WORKER, True)
 
 
-def test_a_callback_that_exits_does_not_fail_the_push(operator, start):
+def test_an_unconfirmed_exit_during_a_callback_fails_the_push(operator, start):
+    """asyncio cancels the task of the block, so the worker cannot tell this exit from a crash elsewhere."""
     code = """
 async def restart(change):
     sys.exit()
@@ -146,7 +147,7 @@ asyncio.run(main())
 """
     start(code)
     result = operator.push("api", {"rate": 2})
-    assert (result.left, result.is_ok) == ((), True)
+    assert (result.left, result.is_ok) == (WORKER, False)
 
 
 def test_a_second_process_on_a_host_is_counted_and_leaves_no_status(operator: Fleet, start: Start) -> None:

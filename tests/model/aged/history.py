@@ -146,8 +146,9 @@ class History:
         key, saved = self.release.secret_key, self.world.directory / "app.toml"
         self._push(self.world.owner, "app", {key: SECRET})
         commands = [("get", "app", key), ("list", "app"), ("history", "app"), ("list", "app", "--save", saved)]
-        result = self.world.run(*self.random.choice(commands))
-        assert result.exit_code == 0, result.output
+        command = self.random.choice(commands)
+        result = self.world.run(*command)
+        assert result.exit_code == (5 if command[0] == "get" else 0), result.output
         assert SECRET not in result.output + (saved.read_text() if saved.exists() else ""), "a secret is printed"
         saved.unlink(missing_ok=True)
 

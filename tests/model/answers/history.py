@@ -130,7 +130,8 @@ class History:
             scope = self._choose(SCOPES)
             desired[scope] = {key: value for key, value in self._choose_values(scope).items() if key != SECRET}
         options = tuple(option for option in ("--prune", "--force") if self._random.random() < 0.5)
-        self._perform(scope, Apply(desired, options))
+        # These random files often end an override or omit a scope. `gitops/` judges what a strict `apply` refuses.
+        self._perform(scope, Apply(desired, (*options, "--no-strict")))
 
     def _perform(self, scope, change):
         self._log.append(str(change))

@@ -21,9 +21,11 @@ def _check_setting(machine, operator, scope, row, line):
     key = to_key(row["key"])
     command = f"get {scope} {row['key']}"
     output = operator.run(*command.split(), "--reveal", "--json")
-    assert output.exit_code == 0, f"{command} has failed: {output.stderr}"
+    is_unknown = "is not published" in output.stderr
+    assert output.exit_code in ((0, 5) if is_unknown else (0,)), f"{command} has failed: {output.stderr}"
     stated = json.loads(output.stdout)
-    assert stated == row["value"], f"{command} prints {stated}, and list has {row['value']}"
+    is_empty = "is empty" in output.stderr and not stated  # `list` has no value for `default_factory=list`.
+    assert stated == row["value"] or is_empty, f"{command} prints {stated}, and list has {row['value']}"
     if overlaps(key, *map(to_key, machine.shape.derived)) and scope != "app@witness":
         return  # Only a query shows what a validator has chosen.
 
@@ -39,15 +41,15 @@ def _check_setting(machine, operator, scope, row, line):
         problem = f"{command} prints {stated}, but {host.name} holds {held}"
         if row["is_partial"]:
             assert holds(state, key, stated) or held is UNSET, problem
-            assert "is not published" in output.stderr, f"{problem}, and get has no warning"
+            assert output.exit_code == 5, f"{problem}, and get exits with 0"
             assert "default entries" in line, f"{problem}, and list has no mark: {line}"
         elif not (_is_true(stated, held, key, state.types) or _is_default_of_optional_secret(row)):
-            assert stated is None, problem
+            assert stated is None or is_empty, problem
             if "is empty" in output.stderr:
                 assert not held, f"{problem}, and get calls it empty"
                 assert "empty" in line, f"{problem}, and list has no mark: {line}"
                 continue
-            assert "is not published" in output.stderr, f"{problem}, and get has no warning"
+            assert output.exit_code == 5, f"{problem}, and get exits with 0"
             assert "computed" in line or MASK in line, f"{problem}, and list has no mark: {line}"
 
 

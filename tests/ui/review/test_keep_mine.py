@@ -117,7 +117,7 @@ def test_a_revealed_secret_is_not_saved_with_the_edit(page: Page, fleet: InMemor
     fleet.push("stt-worker", {"options": {"token": "open-sesame", "db": {}}})
     reveal(page)
     control(page, "options").fill('{"db": {"port": 1}}')
-    fleet.push("stt-worker", {"options": {"db": {}}})
+    fleet.push("stt-worker", {"options": {"db": {}}}, strict=False)
     expect(page.get_by_role("button", name="Keep mine")).to_be_visible()
     control(page, "options").fill('{"db": {"port": 2}}')
     page.evaluate("async () => { window.here = (await import('./state/model.js')).here; }")
