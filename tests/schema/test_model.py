@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec import UNSET
 
-from tars_settings.mask import MASK
+from tars_settings.mask import MASK, mask_value
 from tars_settings.schema.model import (
     DECIMAL_TEXT,
     Schema,
@@ -41,6 +41,7 @@ def test_only_a_schema_without_type_choices_and_format_allows_everything() -> No
     [
         (TEXT, True),
         (Schema("string", "binary"), True),
+        (Schema("array", "tuple", items=TEXT), True),
         (Schema(any_of=(Schema("string", "path"), TEXT)), True),
         (Schema("string", "path"), False),
         (Schema("string", enum=("hush", "loud")), False),
@@ -48,7 +49,7 @@ def test_only_a_schema_without_type_choices_and_format_allows_everything() -> No
     ],
 )
 def test_the_name_makes_free_text_secret_unless_the_class_opts_out(part: Schema, is_masked: bool) -> None:
-    assert model(token=part).secret_name("token") == ("token" if is_masked else "")
+    assert mask_value("hush", key=model(token=part).secret_name("token")) == (MASK if is_masked else "hush")
 
 
 @pytest.mark.parametrize(

@@ -53,7 +53,7 @@ def test_texts_are_secret_by_name_and_by_signature_too() -> None:
     named = {"api_key": "hush", "api_keys": ["listed"], "openai": {"key": "nested"}}
     values = {**named, "stop_token": "END", "old_code": "sesame", "max_tokens": 512}
     pushed = [push("old_code", "sesame", is_secret=True), push("former_object", {"a": 1}, is_secret=True)]
-    redactor = Redactor(Door, values, pushed, previous_secrets=["former"])
+    redactor = Redactor(Door, values, pushed, other_secrets=["former"])
     assert redactor.mask("END 512") == "END 512"
     assert redactor.mask("hush listed nested sesame former") == " ".join([MASK] * 5)
 

@@ -18,7 +18,6 @@ HOOK = "https://hooks.chat.invalid/services/T01/Own0Token1For2This3Test"
 WARNINGS = {
     "erases it": ("api_key", ""),
     "has no field 'prot'": ("routes", [{"prot": 1}]),
-    "is not masked": ("slack_webhook", f"{HOOK}4"),
 }
 
 
@@ -92,10 +91,8 @@ def test_a_strict_push_changes_nothing(ann, live, arguments):
     assert live.current == before
 
 
-@pytest.mark.parametrize(
-    ("section", "options"),
-    [("{api_key: null}", []), ("{routes: [{prot: 1}]}", []), ("{}", ["--prune"]), ("{}", ["--prune", "--dry-run"])],
-)
+@pytest.mark.parametrize("options", [[], ["--prune"], ["--dry-run"]])
+@pytest.mark.parametrize("section", ["{api_key: null}", "{routes: [{prot: 1}]}", "{slack_webhook: ''}"])
 def test_a_strict_apply_changes_no_scope(ann, live, tmp_path, section, options):
     before = live.current
     (tmp_path / "fleet.yaml").write_text(f"_all: {{rate: 2}}\napp: {section}")
@@ -110,8 +107,8 @@ def test_a_temporary_value_does_not_hide_the_secret_below_it(ann):
 
 def test_force_overrides_strict(ann, live, tmp_path):
     assert "erases it" in ann.type("push", "app", "api_key=", "--force")
-    (tmp_path / "fleet.yaml").write_text("app: {}")
-    assert "--prune erases it" in ann.type("apply", "fleet.yaml", "--prune", "--force")
+    (tmp_path / "fleet.yaml").write_text("app: {slack_webhook: ''}")
+    assert "erases it" in ann.type("apply", "fleet.yaml", "--force")
     assert (live.current.api_key, live.current.slack_webhook) == ("", "")
 
 

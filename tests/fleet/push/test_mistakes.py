@@ -28,7 +28,6 @@ class App(Settings, service="app"):
     model: str = "tiny"
     voice: str = "amy"
     password: SecretStr = SecretStr("")
-    slack_webhook: str = ""
     routes: list[Route] = []
 
     @field_validator("model", "voice")
@@ -214,17 +213,12 @@ def test_the_way_out_does_not_remove_a_value_that_a_running_worker_requires(ann,
     assert join("new", Job).current.bucket == "logs"
 
 
-def push_an_unmasked_secret(ann, join):
-    return Request(values={"slack_webhook": "https://hooks.chat.invalid/services/T01/Own0Token1For2This3Test"})
-
-
 def push_a_new_name_beside_an_old_release(ann, join):
     join("hall", Old)
     return Request(values={"gate": 40})
 
 
 ADVICE: dict[Callable[..., Request], str] = {
-    push_an_unmasked_secret: "is not masked",
     push_a_new_name_beside_an_old_release: "gate is pushed as threshold",
 }
 

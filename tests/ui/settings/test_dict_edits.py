@@ -132,3 +132,16 @@ def test_a_reset_promises_the_dict_that_the_worker_gets(tars_fleet: InMemoryFlee
     (promised,) = (it.inherited for it in describe_page(tars_fleet, "app").settings if it.info.key == "limits")
     tars_fleet.push("app", {}, unset=["limits"])
     assert json.loads(promised) == live.current.limits
+
+
+@pytest.mark.parametrize(
+    ("text", "can_store"),
+    [
+        ('{"a": "plain"}', True),
+        ('{"mqtt://ann:sesame@host": "a"}', False),
+        ('{"a": "x-api-key=sesame", "a": "plain"}', False),
+        ('{"https://chat.invalid/hooks/Invented0Token1For2This3Test": "a"}', False),
+    ],
+)
+def test_the_page_may_not_store_a_text_whose_secret_parsing_hides(tars_fleet, live, text, can_store):
+    assert check_text(tars_fleet, "app", "headers", text)["can_store"] == can_store

@@ -1,9 +1,7 @@
 """A value that people type on the page is the value that the workers use."""
 
-import json
 from collections.abc import Iterator
 from datetime import timedelta
-from pathlib import Path
 from typing import Any, Literal
 
 import pytest
@@ -19,8 +17,6 @@ from tests.ui.actions import (
     push_button,
     row,
 )
-
-PASSWORDS = json.loads((Path(__file__).parents[2] / "passwords.json").read_text())
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -171,12 +167,6 @@ def test_the_new_value_stands_on_the_right_of_the_old_one(page: Page) -> None:
     assert old
     assert new
     assert old["x"] + old["width"] < new["x"]
-
-
-def test_the_page_finds_the_same_passwords_as_python(page: Page) -> None:
-    """It does not store them in the browser."""
-    find = "async (texts) => texts.map((await import('./state/drafts.js')).hasPassword)"
-    assert page.evaluate(find, [text for text, _ in PASSWORDS]) == [text != shown for text, shown in PASSWORDS]
 
 
 def test_a_switch_that_can_have_no_value_offers_all_three(page: Page, workers: dict[str, WorkerProcess]) -> None:

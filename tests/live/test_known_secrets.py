@@ -1,0 +1,92 @@
+"""A worker masks the secrets of all joined classes in its log and status, also if a text has only a part of one."""
+
+from urllib.parse import quote, quote_plus
+
+import pytest
+from pydantic import BaseModel, PostgresDsn, SecretStr, field_validator
+
+from tars_settings import Settings
+from tars_settings.mask import MASK
+from tests.support.waiting import wait_until
+
+TOKEN = "Invented0Token1For2This3Test"
+WEBHOOK = f"https://hooks.chat.invalid/services/{TOKEN}"
+
+
+class Replica(BaseModel):
+    url: str
+
+
+class Mail(Settings, service="mail"):
+    password: SecretStr = SecretStr("open sesame/+")
+    longer: SecretStr = SecretStr("pepper-and-salt")
+    database: PostgresDsn = PostgresDsn("postgresql://ann:db%2Fword@db/mail")
+    replicas: list[Replica] = [Replica(url="redis://:replica-word@one")]
+    alerts: str = WEBHOOK
+    headers: str = "Authorization=Bearer header-word"
+
+
+class App(Settings, service="app"):
+    pin: SecretStr = SecretStr("pepper")
+    url: str = "redis://ann:first-word@db"
+    greeting: str = ""
+
+    @field_validator("greeting")
+    @classmethod
+    def log_in(cls, greeting):
+        if greeting.startswith("bad"):
+            raise ValueError(f"{greeting} failed with open sesame/+")
+        return greeting
+
+
+@pytest.fixture
+def live(tars_fleet):
+    tars_fleet.join(Mail)
+    return tars_fleet.join(App)
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        "open sesame/+",
+        quote("open sesame/+"),
+        quote("open sesame/+", safe=""),
+        quote_plus("open sesame/+"),
+        "pepper-and-salt",
+        "db/word",
+        "replica-word",
+        "header-word",
+        TOKEN,
+    ],
+)
+def test_a_problem_shows_no_secret_of_another_class(live, secret):
+    live.set_problem("login", f"refused {secret} twice")
+    wait_until(lambda: live.status.problems)
+    assert live.status.problems == (f"login: refused {MASK} twice",)
+
+
+def test_a_callbacks_error_shows_no_replaced_password_of_a_url(tars_fleet, live, caplog):
+    def reconnect(change):
+        raise OSError("refused " + change.old.url.split(":")[2].removesuffix("@db"))
+
+    live.on_change(reconnect)
+    tars_fleet.push("app", {"url": "redis://ann:second-word@db"})
+    wait_until(lambda: live.status.problems and "OSError" in caplog.text)
+    assert "first-word" not in caplog.text + str(live.status.problems)
+
+
+def test_a_rejection_shows_no_secret_of_another_class(tars_fleet, live, caplog):
+    tars_fleet.push("app", {"greeting": "bad"}, force=True)
+    assert [refusal.message for refusal in live.status.refused] == [f"bad failed with {MASK}"]
+    assert "sesame" not in caplog.text
+
+
+def test_a_pushed_guess_at_another_classs_secret_is_not_masked(tars_fleet, live):
+    tars_fleet.push("app", {"greeting": "bad replica-word"}, force=True)
+    assert live.status.refused[0].message.startswith("bad replica-word failed")
+
+
+def test_a_subject_shows_no_token_of_a_webhook(live):
+    live.set_problem(WEBHOOK, "is down")
+    wait_until(lambda: live.status.problems)
+    assert live.status.problems == (f"https://hooks.chat.invalid/services/{MASK}: is down",)
