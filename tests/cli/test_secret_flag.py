@@ -68,7 +68,9 @@ def test_the_flag_covers_the_entries_and_fields_below_it(tars_fleet):
         codes: Annotated[dict[str, int], FLAG] = {"front": 918273}
         login: Annotated[Login, FLAG] = Login()
 
-    assert [explain(App(), key).value for key in ("codes.front", "login.word")] == ["*" * 10] * 2
+    live = tars_fleet.join(App)
+    tars_fleet.push("app", {"codes.front": 5, "login.word": "hush"})
+    assert [explain(live.current, key).value for key in ("codes.front", "login.word")] == ["*" * 10] * 2
 
 
 def test_the_other_fields_of_an_item_can_be_emptied(tars_fleet, tmp_path):
