@@ -11,4 +11,4 @@ overrides: list[tuple[type[BaseModel], Mapping[str, Any]]] = []
 subclasses, and later entries win."""
 
 objects: WeakValueDictionary[int, Any] = WeakValueDictionary()
-"""All instances created by calling a settings class or `fetch`, by `id()`."""
+"""All instances created by calling a settings class or `fetch`, by `id()`. Workers look for outdated ones here too."""

@@ -1,12 +1,14 @@
 """What one push costs a worker with the benchmark's class, in function calls, which do not depend on the load."""
 
+from collections import Counter
 from functools import partial
 
 import pytest
-from pydantic import BaseModel, Field, model_validator
+from pydantic import BaseModel, Field, field_validator, model_validator
 
 from benchmarks.settings_classes import KEY, create_class, pushed_values
 from tars_settings import Settings, join
+from tars_settings.live.binding import other_objects
 from tars_settings.testing import InMemoryFleet
 from tests.growth.calls import counting_worker_calls
 
@@ -32,6 +34,55 @@ def test_a_push_takes_a_bounded_number_of_function_calls() -> None:
         fewest = count_calls(fleet, settings, [{KEY: value} for value in range(2, 6)])
     assert getattr(settings, KEY) == 5
     assert MAX_CALLS / 2 < fewest <= MAX_CALLS
+
+
+def count_calls_for_class(base, others=0):
+    """Return the calls for a push to the large class, while some other objects of it are alive."""
+    with InMemoryFleet() as fleet:
+        fleet.push("gateway", pushed_values(is_small=False))
+        model = create_class(base, is_small=False, service="gateway")
+        settings = model()
+        alive = [model() for _ in range(others)]
+        with counting_worker_calls() as count_worker_calls, join(settings):
+            calls = min(count_worker_calls(partial(fleet.push, "gateway", {KEY: value})) for value in (2, 3))
+        assert [getattr(it, KEY) for it in (settings, *alive)] == [3] + [1] * others
+        return calls
+
+
+def test_a_model_validator_adds_at_most_half_the_calls() -> None:
+    class Checked(Settings):
+        @model_validator(mode="after")
+        def require_positive(self):
+            assert self.setting_07 > 0
+            return self
+
+    assert count_calls_for_class(Checked) <= 1.5 * count_calls_for_class(Settings)
+
+
+def test_an_outdated_object_adds_few_calls(monkeypatch) -> None:
+    monkeypatch.setattr(other_objects, "GRACE_S", 0)  # The number of polls during the wait depends on the load.
+    assert count_calls_for_class(Settings, others=101) - count_calls_for_class(Settings, others=1) <= 100 * 100
+
+
+def test_a_private_attribute_makes_no_validator_run_more_often(tars_fleet) -> None:
+    runs = Counter()
+
+    class Plain(Settings, service="plain"):
+        rate: int = 1
+
+        @field_validator("rate")
+        @classmethod
+        def count_run(cls, rate):
+            runs[cls] += 1
+            return rate
+
+    class Private(Plain, service="private"):
+        _count: int = 0
+
+    for model in (Plain, Private):
+        tars_fleet.join(model)
+        tars_fleet.push(model.model_config["service"], {"rate": 2})
+    assert runs[Private] == runs[Plain]
 
 
 class Camera(BaseModel):

@@ -1245,6 +1245,31 @@ class AsyncLockBesideOpaqueCode(LockBesideOpaqueCode):
     _lock: Any = PrivateAttr(default_factory=asyncio.Lock)
 
 
+@kept(lock)
+class LockTakenInPostInit(LockFromFactory):
+    def model_post_init(self, context):
+        with self._lock:
+            self._address = self.url
+
+
+@kept(lock)
+class LockTakenBesideOpaqueCode(LockFromFactory):
+    def model_post_init(self, context):
+        with self._lock:
+            log(self)
+
+
+def add_lock(settings):
+    settings._lock = threading.Lock()
+    settings._changed = threading.Condition(settings._lock)
+
+
+@kept(lambda settings: (settings._lock, settings._changed))
+class LockFromHelper(Base):
+    def model_post_init(self, context):
+        add_lock(self)
+
+
 @kept(private_client)
 class PrivatePool(Checked):
     _client: Any = PrivateAttr(default_factory=Client)

@@ -253,6 +253,18 @@ def test_a_lock_that_a_helper_chooses_follows_its_setting(tars_fleet):
         assert live.current._lock is locks["new"]
 
 
+def test_a_new_client_and_the_settings_go_on_sharing_one_lock(tars_fleet):
+    class App(Base):
+        def model_post_init(self, context):
+            self._lock = threading.Lock()
+            self._client = {"url": self.url, "lock": self._lock}
+
+    settings = App()
+    with join(settings):
+        tars_fleet.push("app", {"url": "new"})
+        assert settings._client == {"url": "new", "lock": settings._lock}
+
+
 def test_a_reference_to_the_parent_is_never_carried_over(tars_fleet):
     class App(Base):
         db: Db = Field(default_factory=Db)

@@ -5,6 +5,7 @@ from enum import Enum
 from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
+import pydantic
 import pytest
 from pydantic import AfterValidator, AliasPath, BaseModel, BeforeValidator, Field, RootModel, model_validator
 
@@ -245,6 +246,44 @@ def test_a_push_of_a_part_changes_nothing_else(
 def test_a_validator_of_the_whole_object_converts_nothing_again(fleet: StoredFleet) -> None:
     before, after = push(fleet, Url, Url(path="a")), push(fleet, Url, Url(path="a"), {"value.port": 81})
     assert (after.port, after.path) == (81, before.path)
+
+
+@pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass], ids=["standard", "pydantic"])
+@pytest.mark.parametrize("options", [{}, {"frozen": True, "slots": True}], ids=str)
+def test_a_push_to_a_dataclass_validates_only_the_pushed_field(fleet: StoredFleet, decorate, options) -> None:
+    @decorate(**options)
+    class Retry:
+        pause: Milliseconds = 0
+        limit: Milliseconds = 0
+        path: str = ""
+
+        def __post_init__(self):
+            object.__setattr__(self, "path", f"/{self.path}")
+
+    default = Retry(pause=2, path="a")
+    after = push(fleet, Retry, default, {"value.limit": "3"})
+    assert (type(after), after.limit, after.pause, after.path) == (Retry, 3000, default.pause, "/a")
+    assert push(fleet, Retry, default, {"value.limit": "soon"}).limit == 3000
+
+
+def test_a_dataclass_keeps_its_model_validator_and_the_options_of_the_settings(fleet: StoredFleet) -> None:
+    @dataclass
+    class Range:
+        name: str = "Wide"
+        unit: str = "Hz"
+        high: int = 9
+
+        @model_validator(mode="after")
+        def _check(self):
+            assert self.high > 0
+            return self
+
+    class AppSettings(Settings, service="app", str_to_lower=True):
+        band: Range = Field(default_factory=Range)
+
+    fleet.push("app", {"band.name": "NARROW"})
+    fleet.push("app", {"band.high": 0})
+    assert AppSettings().band == Range(name="narrow", unit="Hz", high=9)
 
 
 def test_an_entry_is_added_to_the_pushed_dict_and_not_to_the_default(fleet: StoredFleet) -> None:
