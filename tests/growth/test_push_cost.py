@@ -7,7 +7,7 @@ import pytest
 from pydantic import BaseModel, Field, field_validator, model_validator
 
 from benchmarks.settings_classes import KEY, create_class, pushed_values
-from tars_settings import Settings, join
+from tars_settings import Settings, fetch, join
 from tars_settings.live.binding import other_objects
 from tars_settings.testing import InMemoryFleet
 from tests.growth.calls import counting_worker_calls
@@ -41,9 +41,9 @@ def count_calls_for_class(base, others=0):
     with InMemoryFleet() as fleet:
         fleet.push("gateway", pushed_values(is_small=False))
         model = create_class(base, is_small=False, service="gateway")
-        settings = model()
-        alive = [model() for _ in range(others)]
+        settings = fetch(model)
         with counting_worker_calls() as count_worker_calls, join(settings):
+            alive = [model() for _ in range(others)]
             calls = min(count_worker_calls(partial(fleet.push, "gateway", {KEY: value})) for value in (2, 3))
         assert [getattr(it, KEY) for it in (settings, *alive)] == [3] + [1] * others
         return calls
@@ -53,7 +53,8 @@ def test_a_model_validator_adds_at_most_half_the_calls() -> None:
     class Checked(Settings):
         @model_validator(mode="after")
         def require_positive(self):
-            assert self.setting_07 > 0
+            if self.setting_07 <= 0:  # pytest would rewrite an `assert` into code that the library cannot inspect.
+                raise ValueError("must be positive")
             return self
 
     assert count_calls_for_class(Checked) <= 1.5 * count_calls_for_class(Settings)
@@ -81,8 +82,10 @@ def test_a_private_attribute_makes_no_validator_run_more_often(tars_fleet) -> No
 
     for model in (Plain, Private):
         tars_fleet.join(model)
-        tars_fleet.push(model.model_config["service"], {"rate": 2})
-    assert runs[Private] == runs[Plain]
+    runs.clear()
+    for service in ("plain", "private"):
+        tars_fleet.push(service, {"rate": 2})
+    assert runs[Private] == runs[Plain] > 0
 
 
 class Camera(BaseModel):

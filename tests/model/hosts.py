@@ -1,5 +1,6 @@
 """The workers of the model test: what their applications hold, and what plain pydantic-settings would give them."""
 
+import gc
 import os
 import re
 from dataclasses import dataclass, field, fields, is_dataclass, replace
@@ -113,6 +114,7 @@ class Host:
                 self.settings = fetch(target, 60) if self.fetches else target()
             if self.shape.copy:
                 self.settings = self.settings.model_copy(update=self.shape.copy)
+                gc.collect()  # If the original has rejected a push, the traceback keeps it alive in a cycle.
             first = self._observe(self.settings) if self.settings else None
             generated = first.generated if first else {}
             self.live = fleet.join(self.settings or target, instance=self.name, groups=self.groups)

@@ -97,6 +97,14 @@ def test_an_object_that_has_joined_another_host_raises_no_alarm(tars_fleet):
     assert settings.rate == 1
 
 
+def test_a_simulated_restart_ends_the_previous_object(tars_fleet):
+    first, second = App(), App()
+    tars_fleet.join(first)
+    tars_fleet.join(second)
+    assert not tars_fleet.push("app", {"rate": 2}).notes
+    assert (first.rate, second.rate) == (1, 2)
+
+
 def test_a_tests_fleet_ignores_the_objects_from_before_it():
     imported = App()
     with InMemoryFleet():
@@ -111,10 +119,11 @@ def test_an_object_from_before_the_fleets_variables_were_set_is_reported(request
         rate: int = 1
 
     early = Early()
-    ann, join_ann = request.getfixturevalue("ann"), request.getfixturevalue("join")
-    live = join_ann(Early)
-    ann.type("push app rate=2")
-    assert (early.rate, live.status.restart) == (1, ("rate",))
+    operator = request.getfixturevalue("operator")
+    with join(Early) as live:
+        assert live.wait_until_ready(30)
+        assert "1 pending a restart" in operator.push("app", {"rate": 2}, force=True).summary
+    assert early.rate == 1
 
 
 def test_the_acknowledgement_waits_for_the_object_of_a_running_job(tars_fleet, monkeypatch):

@@ -80,13 +80,14 @@ def test_a_running_callback_logs_no_new_secret_from_the_joined_object(tars_fleet
     settings, has_changed = Api(), threading.Event()
     live = tars_fleet.join(settings)
     live.on_change(lambda change: has_changed.wait(60) and log_in(settings.code), "attempt")
-    tars_fleet.push("api", {"attempt": 1})
+    tars_fleet.push("api", {"attempt": 1}, timeout_s=0)
+    wait_until(lambda: live.status.running)
 
     def let_the_callback_fail():
         has_changed.set()
         wait_until(lambda: "is not a valid key" in caplog.text or count_threads_in(binding.Binding.wait_for_update))
 
     run_before_publication(monkeypatch, let_the_callback_fail)
-    tars_fleet.push("api", {"code": "sesame"})
+    tars_fleet.push("api", {"code": "sesame"}, timeout_s=0)
     wait_until(lambda: "is not a valid key" in caplog.text)
     assert "sesame" not in caplog.text

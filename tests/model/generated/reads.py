@@ -6,6 +6,8 @@ from tests.model.hosts import holds, includes, normalise, to_key
 from tests.model.reference import UNSET, look_up, overlaps
 
 MASK = "**********"
+UNKNOWN = 5
+"""The exit code of `get` if it cannot tell the value."""
 
 
 def check_reads(machine, operator, scope, field):
@@ -21,7 +23,8 @@ def _check_setting(machine, operator, scope, row, line):
     key = to_key(row["key"])
     command = f"get {scope} {row['key']}"
     output = operator.run(*command.split(), "--reveal", "--json")
-    assert output.exit_code == 0, f"{command} has failed: {output.stderr}"
+    expected_code = UNKNOWN if "is not published" in output.stderr else 0
+    assert output.exit_code == expected_code, f"{command} exits with {output.exit_code}: {output.stderr}"
     stated = json.loads(output.stdout)
     assert stated == row["value"], f"{command} prints {stated}, and list has {row['value']}"
     if overlaps(key, *map(to_key, machine.shape.derived)) and scope != "app@witness":
