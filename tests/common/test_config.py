@@ -194,6 +194,7 @@ def test_variables_can_be_in_the_dotenv_files_of_the_class(monkeypatch: pytest.M
     )
     Path(".env.local").write_text("TARS_SETTINGS_INSTANCE=b\nTARS_SETTINGS_PREFIX=b\n")
     monkeypatch.setenv("TARS_SETTINGS_PREFIX", "c")
+    monkeypatch.setenv("TARS_SETTINGS_FLEET_KEY", str(FLEET_KEY))
     config = config_of(WithFiles, read_local_values(WithFiles))
     assert (config.broker, config.instance, config.prefix) == ("mqtt://kitchen", "b", "c")
 

@@ -50,6 +50,12 @@ def push(fleet: ReleasedFleet, name: str, rate: int) -> None:
     fleet.ann.type("push", f"app@{name}", f"rate={rate}", "--force")
 
 
+def test_a_cache_of_the_other_release_without_any_push_is_enough_to_start(fleet: ReleasedFleet, run: Run) -> None:
+    assert run("old") == 1
+    fleet.broker.kill()
+    assert (run("new"), run("new", FOLLOW="no")) == (1, 1)
+
+
 def pin_and_push(fleet: ReleasedFleet, run: Run, version: str) -> None:
     """Let a frozen worker pin its values, and another worker of its host receive a later push."""
     push(fleet, "blue", 5)

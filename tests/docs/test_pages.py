@@ -92,9 +92,8 @@ def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) 
     assert broker.log.count(" as site-") == 2, "only the parent connects: for `fetch`, and for `join`"
 
 
-def test_the_conftest_keeps_a_test_client_away_from_the_fleet(broker: Mosquitto, tmp_path: Path) -> None:
+def test_the_conftest_keeps_a_test_client_out_of_an_exported_fleet(broker: Mosquitto, tmp_path: Path) -> None:
     variables = BrokerFleet(broker, tmp_path).environment()
-    (tmp_path / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
     (tmp_path / "app.py").write_text(read_file("library/frameworks.rst", "app.py"))
     (tmp_path / "conftest.py").write_text(read_file("library/testing.rst", "conftest.py"))
     (tmp_path / "test_plain.py").write_text(
@@ -105,7 +104,7 @@ def test_the_conftest_keeps_a_test_client_away_from_the_fleet(broker: Mosquitto,
         "        assert client.get('/is-speech?probability=0.7').json() is True\n"
     )
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "TARS_"))}
-    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, env=environment, check=True)
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, env=environment | variables, check=True)
     assert " as speech-api-" not in broker.log
 
 

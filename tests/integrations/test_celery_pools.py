@@ -1,6 +1,8 @@
 """The manual's Celery recipes under a real worker, whose pool forks or spawns its processes."""
 
+import os
 import re
+import signal
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -29,6 +31,19 @@ def make_first_load(**_):
 @signals.task_prerun.connect
 def use_model(**_):
     model.submit(lambda: open("answered", "w").close()).result()
+"""
+
+RECORD_STARTS = """
+import os
+from celery import signals
+
+with open("imports", "a") as file:
+    print(os.getpid(), file=file)
+
+@signals.task_prerun.connect
+def record_pages(**_):
+    with open("pages", "a") as file:
+        print(live.current.max_pages, file=file)
 """
 
 
@@ -60,6 +75,29 @@ def test_a_spawned_process_replaces_a_killed_one_while_the_broker_hangs(celery, 
         wait_until(lambda: len(served_by()) == 2, TIMEOUT_S)
     finally:
         broker.resume()
+
+
+def test_a_spawned_process_without_a_cache_runs_no_task_until_the_broker_is_back(celery, broker, monkeypatch):
+    Path("file").touch()
+    monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(Path("file/state").absolute()))
+    append("tasks.py", RECORD_STARTS)
+    celery.worker_count = 2
+    celery.start("--pool-start-method", "spawn", "--concurrency", "1")
+    celery.operator.push(celery.service, celery.values)
+    broker.pause()
+    try:
+        os.kill(int(read_imports()[-1]), signal.SIGKILL)
+        wait_until(lambda: len(read_imports()) >= 3, TIMEOUT_S)
+        celery.send_work()
+        wait_until(lambda: len(read_imports()) >= 4 or Path("pages").exists(), TIMEOUT_S)
+    finally:
+        broker.resume()
+    wait_until(served_by, TIMEOUT_S)
+    assert Path("pages").read_text().split() == ["20"]
+
+
+def read_imports():
+    return Path("imports").read_text().split()
 
 
 def read_cached_value():

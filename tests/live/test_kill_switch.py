@@ -139,7 +139,8 @@ def test_frozen_processes_of_one_instance_each_keep_the_values_of_their_own_grou
 
 
 def test_a_script_that_never_joins_is_frozen_too(operator: Fleet, start_worker: Start) -> None:
-    push_and_store(operator, 1, WebSettings, start_worker)
+    operator.push("_all", {"level": 1}, force=True)
+    fetch(AppSettings, 60)
     assert run_frozen() == {(1, 0, 0)}
     push_and_store(operator, 2, WebSettings, start_worker)
     assert run_frozen() == {(1, 0, 0)}
@@ -152,6 +153,7 @@ def test_a_worker_does_not_revert_to_the_values_of_a_script_that_was_frozen_earl
 ) -> None:
     worker = start_worker(AppSettings)
     wait_until(lambda: worker.state.status.state == "ready")
+    fetch(AppSettings, 60)  # The worker may not have saved its values yet.
     assert run_frozen() == {(0, 0, 0)}
     operator.push("app", {"level": 1}, force=True)
     wait_until(lambda: worker.state.settings["level"] == 1)

@@ -9,6 +9,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+import tars_settings.config
+
 _SYSTEM = "PATH HOME TMPDIR LANG LC_ALL LC_CTYPE LD_* DYLD_* NIX_* FONTCONFIG_*"
 _WINDOWS = "APPDATA COMSPEC PATHEXT PROCESSOR_* SYSTEM* TEMP TMP USERNAME USERPROFILE WINDIR WINE*"
 _TOOLS = "CI COVERAGE_* GIT_CONFIG_* PLAYWRIGHT_* PYENV_* PYTEST_* PYTHON* VIRTUAL_ENV"
@@ -24,6 +26,8 @@ def ignore_shell(config: pytest.Config) -> None:
     for name in list(os.environ):
         if not any(fnmatchcase(name.upper(), pattern) for pattern in KEPT):
             del os.environ[name]
+    # These tests name their own fleets in files, which the library's plugin would hide.
+    tars_settings.config.is_under_pytest = False
     state_home = TemporaryDirectory(prefix="state-", ignore_cleanup_errors=True)
     config.add_cleanup(state_home.cleanup)
     os.environ["XDG_STATE_HOME"] = state_home.name

@@ -15,7 +15,7 @@ from tars_settings import Fleet, Live
 from tars_settings.connection.fork import clients
 from tars_settings.live.binding.binding import Binding
 from tars_settings.live.reports import query_responder
-from tars_settings.live.start import empty_start, fetch_handover
+from tars_settings.live.start import fetch_handover
 from tars_settings.live.work import shared_counts
 from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol.crypto import Cipher
@@ -143,11 +143,6 @@ def wait_until_reported(live: Live[Any]) -> None:
 def forget_own_stale_starts() -> None:
     """Make `fetch` treat the stale starts of this process as those of an earlier one."""
     fetch_handover._own_stale_starts.clear()
-
-
-def forget_empty_starts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the next start without pushed values warn again, as in a new process."""
-    monkeypatch.setattr(empty_start, "_warned", set())
 
 
 def forget_reserved_pools(monkeypatch: pytest.MonkeyPatch) -> None:

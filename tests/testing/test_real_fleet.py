@@ -106,19 +106,79 @@ def test_a_child_process_can_use_the_real_fleet(real: FleetConfig, tars_fleet: I
         assert run("-m", "tars_settings", "get", "shop", "price", "--reveal").strip() == str(REAL_PRICE)
 
 
-def test_the_recipe_for_a_cleared_environment(real: FleetConfig, broker: Mosquitto) -> None:
-    state_home = os.environ["XDG_STATE_HOME"]
-    exec(read_file("library/testing.rst", "conftest.py"), {})
-    with cleared():
-        assert fetch(DotenvSettings).price == REAL_PRICE, "the guide warns of this"
+SHOP = """
+import os, subprocess, sys
+from unittest.mock import patch
+import pytest
+from dotenv import load_dotenv
+from tars_settings import ConfigurationError, Fleet, Settings, fetch, join
 
+class Shop(Settings, service="shop", env_file=".env", extra="ignore"):
+    price: int = 49
+"""
+PLAIN_TESTS = """
+imported = fetch(Shop)
+
+def assert_no_fleet():
+    with join(Shop) as live:
+        assert {imported.price, Shop().price, fetch(Shop).price, live.current.price} == {49}
+    with pytest.raises(ConfigurationError, match="Under pytest"), Fleet():
+        pass
+
+def test_plain(caplog):
+    assert_no_fleet()
+    assert "export or assign TARS_SETTINGS_BROKER" in caplog.text
+
+def test_deleted(monkeypatch):
+    monkeypatch.delenv("TARS_SETTINGS_BROKER")
+    assert_no_fleet()
+
+def test_cleared():
+    with patch.dict(os.environ, XDG_STATE_HOME=os.environ["XDG_STATE_HOME"], clear=True):
+        assert_no_fleet()
+
+def test_subprocess():
+    program = "from test_shop import imported; print(imported.price)"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).strip() == "49"
+
+def test_dotenv():
+    load_dotenv(".env")
+    assert_no_fleet()
+"""
+EARLY_PLUGIN = """
+import pytest
+from dotenv import load_dotenv
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests():
+    load_dotenv(".env")
+"""
+
+
+def run_pytest(tests: str) -> str:
+    Path("test_shop.py").write_text(SHOP + tests)
+    return run("-m", "pytest", "-q", "-p", "no:cacheprovider", "test_shop.py")
+
+
+def test_plain_pytest_uses_neither_the_fleet_of_a_file_nor_its_cache(real: FleetConfig, broker: Mosquitto) -> None:
+    assert fetch(DotenvSettings).price == REAL_PRICE
     connections = count_connections(broker)
-    with eval(find_recipe(r"patch\.dict\(os\.environ, [^`]+, clear=True\)"), {"patch": patch, "os": os}):
-        os.environ["XDG_STATE_HOME"] = state_home
-        assert fetch(DotenvSettings).price == DEFAULT_PRICE
-        with pytest.raises(ConfigurationError):
-            read_price()
+    assert "5 passed" in run_pytest(PLAIN_TESTS)
     assert count_connections(broker) == connections
+
+
+def test_a_plugin_that_loads_the_dotenv_file_early_does_not_open_the_fleet(real: FleetConfig) -> None:
+    Path("early.py").write_text(EARLY_PLUGIN)
+    Path("test_shop.py").write_text(f"{SHOP}def test_it(): assert fetch(Shop).price == {DEFAULT_PRICE}")
+    # Of two hooks that ask to be first, pytest calls the one that was registered later.
+    assert "1 passed" in run("-m", "pytest", "-q", "-p", "tars_settings", "-p", "early", "test_shop.py")
+
+
+def test_a_suite_can_export_or_assign_its_broker(real: FleetConfig, broker: Mosquitto) -> None:
+    test = f"def test_it(): assert fetch(Shop).price == {REAL_PRICE}"
+    assert "1 passed" in run_pytest(f"os.environ['TARS_SETTINGS_BROKER'] = {broker.url!r}\n{test}")
+    with patch.dict(os.environ, TARS_SETTINGS_BROKER=broker.url):
+        assert "1 passed" in run_pytest(test)
 
 
 def test_the_recipe_for_djangos_early_imports(real: FleetConfig, broker: Mosquitto) -> None:

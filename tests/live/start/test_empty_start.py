@@ -1,79 +1,149 @@
-"""A start on the defaults says so, once. A start on the cache does not."""
+"""`fetch` and the integrations never start on the defaults of a host that has not read the service's values."""
+
+import asyncio
+from contextlib import closing
 
 import pytest
 
-from tars_settings import Settings, fetch, join
-from tars_settings.integrations.wsgi import SettingsMiddleware
-from tars_settings.live import live
-from tests.support.worker_internals import forget_empty_starts
+from tars_settings import BrokerError, Settings, fetch, join
+from tars_settings.errors import NotReady
+from tars_settings.integrations import asgi, wsgi
+from tars_settings.live import live as live_module
+from tests.support.waiting import wait_until
+
+DEFAULT, PUSHED = 1, 7
 
 
 class App(Settings, service="app"):
-    rate: int = 1
+    rate: int = DEFAULT
 
 
-def run_script():
-    return fetch(App, timeout_s=0.1).rate
+class Other(Settings, service="other"):
+    size: int = 1
 
 
-def run_server(model=App):
-    handle = join(model)
-    SettingsMiddleware(lambda *_: [], handle)
-    handle.close()
-    return handle.current.rate
+def run_script(wait_s):
+    return fetch(App, timeout_s=wait_s).rate
 
 
-def fetch_and_run_server():
-    return run_server(fetch(App, timeout_s=0.1))
+def run_server(_wait_s):
+    with closing(join(App)) as live:
+        wsgi.SettingsMiddleware(lambda *_: [], live)
+        return live.current.rate
 
 
-@pytest.fixture(params=[run_script, run_server, fetch_and_run_server])
-def start(request, monkeypatch, caplog):
-    """Starts the application as a new process would, and returns its value and the number of warnings."""
-    monkeypatch.setattr(live, "MAX_STARTUP_WAIT_S", 0.1)
-    monkeypatch.setattr(live, "CACHED_WAIT_S", 0.1)
+def run_server_with_an_object(_wait_s):
+    settings = App()
+    with closing(join(settings)) as live:
+        wsgi.SettingsMiddleware(lambda *_: [], live)
+        return settings.rate
 
-    def start():
-        forget_empty_starts(monkeypatch)
-        caplog.clear()
-        return request.param(), caplog.text.count("app starts without pushed values")
+
+@pytest.fixture(params=[run_script, run_server, run_server_with_an_object])
+def start(request, monkeypatch):
+    """Starts the application, and returns its rate. By default, it soon gives up on the broker."""
+
+    def start(wait_s=0.1):
+        monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", wait_s)
+        monkeypatch.setattr(live_module, "CACHED_WAIT_S", 0.1)
+        return request.param(wait_s)
 
     return start
 
 
-@pytest.fixture(params=["outage", "kill switch"])
+@pytest.fixture(params=["outage", "lost data", "kill switch"])
 def cut_off(request, fleet, monkeypatch):
-    return fleet.broker.kill if request.param == "outage" else lambda: monkeypatch.setenv("TARS_SETTINGS_FOLLOW", "no")
+    return {
+        "outage": fleet.broker.kill,
+        "lost data": lambda: fleet.broker.restart(empty=True),
+        "kill switch": lambda: monkeypatch.setenv("TARS_SETTINGS_FOLLOW", "no"),
+    }[request.param]
 
 
-def push_rate(fleet):
+def push(fleet, scope, **values):
     with fleet.operator() as operator:
-        operator.push("app", {"rate": 7}, force=True)
+        operator.push(scope, values, force=True)
 
 
-def test_each_start_of_a_new_host_warns_once(fleet, start, cut_off):
-    push_rate(fleet)
+def test_a_new_host_refuses_each_start_and_names_a_way_out(fleet, start, cut_off, monkeypatch, caplog):
+    push(fleet, "app", rate=PUSHED)
     cut_off()
-    assert [start(), start()] == [(1, 1), (1, 1)]
+    for _ in range(2):
+        with pytest.raises(BrokerError, match=r"cannot read the settings of app.* set an empty TARS_SETTINGS_BROKER"):
+            start()
+    assert "may be stale" not in caplog.text
+    monkeypatch.setenv("TARS_SETTINGS_BROKER", "")
+    assert start() == DEFAULT
 
 
-def test_the_cache_of_another_service_does_not_count(fleet, start, cut_off):
-    class Other(Settings, service="other"):
-        size: int = 1
-
-    push_rate(fleet)
-    with fleet.operator() as operator:
-        operator.push("_all", {"size": 2}, force=True)
+@pytest.mark.parametrize("cut_off", ["outage", "kill switch"], indirect=True)
+def test_neither_another_service_nor_a_plain_join_counts_as_a_read(fleet, start, cut_off):
+    push(fleet, "app", rate=PUSHED)
+    push(fleet, "_all", size=2)
     assert fetch(Other, timeout_s=60).size == 2
     cut_off()
-    assert start() == (1, 1)
+    with join(App) as live:
+        assert (App().rate, live.current.rate) == (DEFAULT, DEFAULT)
+    with pytest.raises(BrokerError):
+        start()
 
 
-@pytest.mark.parametrize("is_pushed", [True, False])
-def test_a_host_that_has_read_the_fleet_does_not_warn(fleet, start, cut_off, is_pushed, caplog):
-    if is_pushed:
-        push_rate(fleet)
-    rate = fetch(App, timeout_s=60).rate
-    assert not caplog.messages
+@pytest.mark.parametrize("rate", [PUSHED, DEFAULT], ids=["pushed", "nothing pushed"])
+def test_a_host_that_has_started_once_needs_no_broker(fleet, start, cut_off, rate):
+    if rate == PUSHED:
+        push(fleet, "app", rate=PUSHED)
+    assert start(wait_s=60) == rate
     cut_off()
-    assert start() == (rate, 0)
+    assert start() == rate
+
+
+def test_a_refused_frozen_start_does_not_pin_the_defaults(fleet, start, monkeypatch):
+    push(fleet, "app", rate=PUSHED)
+    monkeypatch.setenv("TARS_SETTINGS_FOLLOW", "no")
+    with pytest.raises(BrokerError, match=r"TARS_SETTINGS_FOLLOW keeps .* Start once without that variable"):
+        start()
+    with monkeypatch.context() as neighbour:
+        neighbour.delenv("TARS_SETTINGS_FOLLOW")
+        neighbour.setenv("TARS_SETTINGS_INSTANCE", "second")
+        fetch(App, timeout_s=60)
+    assert start() == PUSHED
+
+
+def test_a_process_that_cannot_write_its_cache_remembers_what_it_has_fetched(fleet, start, tmp_path, monkeypatch):
+    (tmp_path / "file").touch()
+    monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(tmp_path / "file" / "state"))
+    assert start(wait_s=60) == DEFAULT
+    fetch(App, timeout_s=60)
+    fleet.broker.kill()
+    assert start() == DEFAULT
+
+
+def test_without_a_lifespan_requests_fail_until_the_broker_is_back(fleet, monkeypatch):
+    async def route(*_):
+        served.append(live.current.rate)
+
+    push(fleet, "app", rate=PUSHED)
+    fleet.broker.stop()
+    monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", 0.1)
+    served = []
+    with closing(join(App)) as live:
+        app = asgi.SettingsMiddleware(route, live)
+        for _ in range(2):
+            with pytest.raises(BrokerError):
+                asyncio.run(app({"type": "http"}, None, None))
+        assert isinstance(live.current, NotReady)
+
+        fleet.broker.start()
+        monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", 60)
+        asyncio.run(app({"type": "http"}, None, None))
+    assert served == [PUSHED]
+
+
+def test_a_handle_that_the_application_has_started_serves_without_the_broker_and_catches_up(fleet):
+    push(fleet, "app", rate=PUSHED)
+    fleet.broker.stop()
+    with join(App) as live:
+        wsgi.SettingsMiddleware(lambda *_: [], live)
+        assert live.current.rate == DEFAULT
+        fleet.broker.start()
+        wait_until(lambda: live.current.rate == PUSHED)
