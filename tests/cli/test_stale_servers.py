@@ -258,9 +258,7 @@ def test_fetch_leaves_a_server_without_a_trust_document(
         assert not empty.retained()
 
 
-def test_fetch_leaves_each_empty_server_only_once(
-    ann: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_fetch_leaves_each_empty_server_only_once(ann: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tars_settings.live.fetch.TRUST_DELAY_S", 0.05)
     monkeypatch.setattr(catchup, "TIMEOUT_S", 1.0)
     monkeypatch.setattr(backoff, "COMMAND_DELAY_S", 0.01)
@@ -268,8 +266,8 @@ def test_fetch_leaves_each_empty_server_only_once(
         cron = Person("cron", tmp_path, {**ann.fleet, BROKER: url_of(*(node.port for node in nodes))})
         for node in nodes:
             node.has_mqtt_5 = True
-        assert fetch_as(cron).silence_s == SttSettings.model_fields["silence_s"].default
-    assert "the settings of stt-worker may be stale" in caplog.text
+        with pytest.raises(BrokerError, match="no valid trust document"):
+            fetch_as(cron)
     assert sum(header == CONNECT for node in nodes for header, _ in node.sent) <= 3
 
 

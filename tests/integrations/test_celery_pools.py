@@ -1,8 +1,6 @@
 """The manual's Celery recipes under a real worker, whose pool forks or spawns its processes."""
 
-import os
 import re
-import signal
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -82,18 +80,18 @@ def test_a_spawned_process_without_a_cache_runs_no_task_until_the_broker_is_back
     monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(Path("file/state").absolute()))
     append("tasks.py", RECORD_STARTS)
     celery.worker_count = 2
-    celery.start("--pool-start-method", "spawn", "--concurrency", "1")
+    celery.start("--pool-start-method", "spawn", "--concurrency", "1", fault="kill")  # Each task kills its process.
     celery.operator.push(celery.service, celery.values)
+    started = len(read_imports())
     broker.pause()
     try:
-        os.kill(int(read_imports()[-1]), signal.SIGKILL)
-        wait_until(lambda: len(read_imports()) >= 3, TIMEOUT_S)
         celery.send_work()
-        wait_until(lambda: len(read_imports()) >= 4 or Path("pages").exists(), TIMEOUT_S)
+        celery.send_work()
+        wait_until(lambda: len(read_imports()) >= started + 2, TIMEOUT_S)
     finally:
         broker.resume()
-    wait_until(served_by, TIMEOUT_S)
-    assert Path("pages").read_text().split() == ["20"]
+    wait_until(lambda: len(Path("pages").read_text().split()) == 2, TIMEOUT_S)
+    assert Path("pages").read_text().split() == ["20", "20"]
 
 
 def read_imports():

@@ -44,7 +44,7 @@ def follow(operator):
 
 
 def test_a_push_is_running_until_the_first_values_have_loaded(operator, app):
-    assert operator.push("stt", {"model": "base"}).running
+    assert operator.push("stt", {"model": "base"}, timeout_s=3).running
     release("base")
     wait_until(lambda: not follow(operator).running)
     assert (follow(operator).summary, loaded()) == ("1 of 1 worker applied it", ["base"])

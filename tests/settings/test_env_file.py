@@ -45,11 +45,11 @@ class WithMixin(Mixin, App):
 
 @pytest.fixture(autouse=True)
 def env_files(no_fleet: None, tmp_path: Path) -> None:
-    """Write two dotenv files. Each names its own state directory, with another pushed value, and no broker."""
+    """Write two dotenv files. Each names its own state directory, with another pushed value."""
     for name, file in (("production", ".env"), ("staging", "staging.env")):
         fleet = StoredFleet(tmp_path / name)
         fleet.push("app", {"pushed": name})
-        variables = fleet.environment | {"ORIGIN": name}
+        variables = fleet.environment | {"ORIGIN": name, "TARS_SETTINGS_BROKER": "memory://unreachable"}
         Path(file).write_text("".join(f"{key}={value}\n" for key, value in variables.items()))
 
 
@@ -164,7 +164,7 @@ def test_fetch_needs_the_fleet_source_only_if_the_file_names_a_broker() -> None:
         def settings_customise_sources(cls, settings_cls, dotenv_settings, **others: Any) -> Any:
             return (dotenv_settings,)
 
-    assert fetch(Closed).origin == "production"
-    Path(".env").write_text(Path(".env").read_text() + "TARS_SETTINGS_BROKER=mqtt://broker.invalid\n")
+    Path("local.env").write_text("ORIGIN=local")
+    assert fetch(Closed, arguments={"_env_file": "local.env"}).origin == "local"
     with pytest.raises(ConfigurationError, match="must also return FleetSettingsSource"):
         fetch(Closed)
