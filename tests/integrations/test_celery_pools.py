@@ -31,6 +31,19 @@ def use_model(**_):
     model.submit(lambda: open("answered", "w").close()).result()
 """
 
+RECORD_STARTS = """
+import os
+from celery import signals
+
+with open("imports", "a") as file:
+    print(os.getpid(), file=file)
+
+@signals.task_prerun.connect
+def record_pages(**_):
+    with open("pages", "a") as file:
+        print(live.current.max_pages, file=file)
+"""
+
 
 @pytest.fixture
 def celery(operator, tmp_path, monkeypatch):
@@ -60,6 +73,29 @@ def test_a_spawned_process_replaces_a_killed_one_while_the_broker_hangs(celery, 
         wait_until(lambda: len(served_by()) == 2, TIMEOUT_S)
     finally:
         broker.resume()
+
+
+def test_a_spawned_process_without_a_cache_runs_no_task_until_the_broker_is_back(celery, broker, monkeypatch):
+    Path("file").touch()
+    monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(Path("file/state").absolute()))
+    append("tasks.py", RECORD_STARTS)
+    celery.worker_count = 2
+    celery.start("--pool-start-method", "spawn", "--concurrency", "1", fault="kill")  # Each task kills its process.
+    celery.operator.push(celery.service, celery.values)
+    started = len(read_imports())
+    broker.pause()
+    try:
+        celery.send_work()
+        celery.send_work()
+        wait_until(lambda: len(read_imports()) >= started + 2, TIMEOUT_S)
+    finally:
+        broker.resume()
+    wait_until(lambda: len(Path("pages").read_text().split()) == 2, TIMEOUT_S)
+    assert Path("pages").read_text().split() == ["20", "20"]
+
+
+def read_imports():
+    return Path("imports").read_text().split()
 
 
 def read_cached_value():
