@@ -7,6 +7,7 @@ import pytest
 from tars_settings import Live, join
 from tars_settings.integrations.wsgi import SettingsMiddleware
 from tars_settings.live.worker import LocalWorker
+from tests.support.held_callbacks import without_callback_wait
 from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
 from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_until
@@ -44,7 +45,7 @@ def follow(operator):
 
 
 def test_a_push_is_running_until_the_first_values_have_loaded(operator, app):
-    assert operator.push("stt", {"model": "base"}).running
+    assert without_callback_wait(operator).push("stt", {"model": "base"}).running
     release("base")
     wait_until(lambda: not follow(operator).running)
     assert (follow(operator).summary, loaded()) == ("1 of 1 worker applied it", ["base"])

@@ -14,7 +14,7 @@ from tests.support.effects import operation
 
 TTL_S = 60
 CALLBACK_WAIT_S = 60
-"""Loads end at once, so each acknowledgement has the outcome, however busy the machine is. With 0, none is reported."""
+"""Loads end at once, so each acknowledgement has the outcome, however busy the machine is."""
 GROUPS = {"attic": ("berlin",), "hall": ()}
 
 
@@ -26,7 +26,8 @@ def open_incident(fallbacks):
     """
     with InMemoryFleet(manual_clock=True) as fleet, ExitStack() as stack:
         url = fleet.config.broker
-        stack.enter_context(use_runtime(url, replace(resolve_runtime(url), callback_wait_s=CALLBACK_WAIT_S)))
+        runtime = replace(resolve_runtime(url), callback_wait_s=CALLBACK_WAIT_S, is_simulated=False)
+        stack.enter_context(use_runtime(url, runtime))
         # These checks of `doctor` use the network, and the in-memory broker has no address there.
         stack.enter_context(patch.multiple(doctor, has_several_servers=lambda _: False, _check_broker=lambda *_: ()))
         workers = [Worker(fleet, name, GROUPS[name], has_fallback=fallbacks[name]) for name in fallbacks]

@@ -45,6 +45,8 @@ class Loader:
         self.loaded = {}
         """The values of the last call that has returned."""
         self.calls = []
+        self._given = None
+        """The values of the last call that has begun, or else those that the application has loaded itself."""
         self._arguments = keys
         self._live = live
         self._first_thread = None
@@ -53,6 +55,7 @@ class Loader:
     def __call__(self, change):
         call = Call(self._select(change.new), threading.current_thread())
         self.calls.append(call)
+        self._given = call.values
         if not self._is_closed:
             call.may_end.wait()
         call.has_ended = True
@@ -76,6 +79,11 @@ class Loader:
         self._first_thread.start()
         wait_until(lambda: self.calls)
 
+    def start_late(self, settings):
+        """Register the callback of an application that has loaded *settings* itself."""
+        self.loaded = self._given = self._select(settings)
+        self._live.on_change(self, *self._arguments)
+
     def end_call(self, *, raises):
         """End the running call, and block until the library has seen its outcome."""
         call = self.running
@@ -88,7 +96,7 @@ class Loader:
 
     def wait_for_due_call(self):
         """Block until a call is running, unless the last one was given the current values."""
-        wait_until(lambda: self.running or self.calls[-1].values == self._select(self._live.current))
+        wait_until(lambda: self.running or self._given == self._select(self._live.current))
 
     def close(self):
         """Let all calls return, so that no thread outlives its worker."""
@@ -120,7 +128,7 @@ class Host:
     def __post_init__(self):
         self.name = f"app@{self.instance}"
         self.scopes = {"_all", "app", self.name, *(f"app@{group}" for group in self.groups)}
-        self.live = None
+        self.live = self.first_settings = None
         self.loaders = {}
 
     @property
@@ -131,9 +139,16 @@ class Host:
         """Start or restart the worker, and return once the first load of each callback is running."""
         self.stop()
         self.live = fleet.join(AppSettings, instance=self.instance, groups=self.groups)
+        self.first_settings = self.live.current
         self.loaders = {name: Loader(name, keys, self.live) for name, keys in self.callbacks.items()}
         for loader in self.loaders.values():
             loader.start()
+
+    def add_late_callback(self):
+        """Add a callback for a model that the application has loaded at its start, unless there is one."""
+        if "load_late" not in self.loaders:
+            self.loaders["load_late"] = loader = Loader("load_late", ("model",), self.live)
+            loader.start_late(self.first_settings)
 
     def stop(self):
         if self.live:

@@ -14,11 +14,12 @@ from tests.model.callbacks.limits import Limit
 from tests.model.callbacks.pushes import Push
 from tests.support.command_line import Person
 from tests.support.effects import operation
+from tests.support.held_callbacks import without_callback_wait
 from tests.support.waiting import wait_until
 
 TTL_S = 60
 CALLBACK_WAIT_S = 1e-6
-"""No call ends by itself, so a longer wait would only delay each acknowledgement. With 0, none is reported."""
+"""No call ends by itself, so a longer wait would only delay each acknowledgement."""
 
 
 @contextmanager
@@ -26,8 +27,9 @@ def open_history(excused=frozenset(Limit)):
     """Yield a history whose workers have loaded their defaults. A failure prints its steps as Python."""
     with InMemoryFleet(manual_clock=True) as fleet, ExitStack() as stack:
         url = fleet.config.broker
-        stack.enter_context(use_runtime(url, replace(resolve_runtime(url), callback_wait_s=CALLBACK_WAIT_S)))
-        history = History(fleet, excused)
+        runtime = replace(resolve_runtime(url), callback_wait_s=CALLBACK_WAIT_S, is_simulated=False)
+        stack.enter_context(use_runtime(url, runtime))
+        history = History(without_callback_wait(fleet), excused)
         for host in history.hosts.values():
             stack.callback(host.stop)
             host.start(fleet)
@@ -117,6 +119,11 @@ class History:
         self.hosts[instance].start(self.fleet)
         for push in self.pushes.values():
             push.record_start(self.hosts[instance])
+
+    @operation(_running_calls)
+    def add_late_callback(self, instance):
+        self.hosts[instance].add_late_callback()
+        self._settle()
 
     @operation(_values)
     def type_push(self, scope, key, value, failing=()):

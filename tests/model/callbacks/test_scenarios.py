@@ -21,6 +21,8 @@ SCENARIOS = {
     ],
     "a cancellation whose load fails": [TEMPORARY_PUSH, LOAD, ("roll_back", "app"), FAIL],
     "a retry behind its rollback": [PUSH, FAIL, ("roll_back", "app"), PUSH, LOAD],
+    "a late callback that loads": [PUSH, LOAD, ("add_late_callback", "hall"), LOAD],
+    "a late callback that fails": [PUSH, LOAD, ("add_late_callback", "hall"), FAIL],
     "a first load that fails": [PUSH, LOAD, ("restart", "hall"), FAIL],
     "a restart that repairs a failure": [PUSH, FAIL, ("restart", "hall"), LOAD],
     "an overridden push beside a failure": [("push", "app@attic", {"model": "c"}), PUSH, FAIL],
