@@ -43,15 +43,22 @@ def second_class(world: World) -> None:
 def registration(world: World) -> None:
     """A running application adds its callback."""
 
-    def register(app: Application) -> None:
+    def register(app: Application) -> frozenset[str]:
         app.live.on_change(app.load, *LOADED_KEYS)
-        app.read_first_values()
+        return app.values
+
+    def race_once() -> None:
+        app, value = world.start(world.join()), world.any_value()
+        held, verdict = world.schedule.race(partial(register, app), partial(world.push, app, value))
+        require_soon(lambda: app.has_tried(value), "a late callback gets the change", lambda: app.calls)
+        if value in held:
+            world.check(app)  # The worker may have acknowledged the push before it had the callback.
+        else:
+            world.check(app, verdict)
+        app.live.close()
 
     for _ in range(RACES):
-        app = world.start(world.join())
-        _, verdict = world.schedule.race(partial(register, app), partial(world.push, app, world.any_value()))
-        world.check(app, verdict)
-        app.live.close()
+        race_once()
 
 
 def reload(world: World) -> None:

@@ -116,9 +116,12 @@ class History:
 
     @operation(_running_calls)
     def restart(self, instance):
-        self.hosts[instance].start(self.fleet)
+        host = self.hosts[instance]
+        interrupted = {(host.name, loader.name) for loader in host.loaders.values() if loader.running}
+        host.start(self.fleet)
         for push in self.pushes.values():
-            push.record_start(self.hosts[instance])
+            push.interrupted |= interrupted
+            push.record_start(host)
 
     @operation(_running_calls)
     def add_late_callback(self, instance):

@@ -7,12 +7,13 @@ def check_result(push, result, host, excused):
     """Check what a `PushResult` says about one worker."""
     running = _callback_names(result.running, host)
     failed = _callback_names(result.failed, host)
-    assert running | failed <= host.loaders.keys()
+    owed = {name for worker, name in push.interrupted if worker == host.name}
+    assert (running - owed) | failed <= host.loaders.keys()
     for name, loader in host.loaders.items():
         case = _describe(push, host, loader)
         if name in running | failed:
             assert push.watched_values(host, loader), f"running or failed for unwatched keys: {case}"
-        if name in running:
+        if name in running - owed:
             assert loader.running, f"running without a call: {case}"
         if name in failed:
             _check_failure(push, host, loader, excused)

@@ -23,6 +23,8 @@ class Push:
         """By worker, those of the `used` keys that have not changed since the push or the last start."""
         self.retried_calls = []
         """The last call that had ended before this push, of each callback that was running again."""
+        self.interrupted = set()
+        """The worker and callback of each call that a restart has cut short. Its host owes it for a few seconds."""
         assigned = {} if self.is_cancellation else stored.values
         for host in hosts:
             self.values[host.name] = {key: host.values[key] for key in self.keys} | assigned
