@@ -42,6 +42,11 @@ def recover_from_fork() -> None:
         process_lock.release()
 
 
+def get_session_id() -> int:
+    """Return this process's session, which changes when it daemonises. Returns 0 on Windows."""
+    return os.getsid(0) if hasattr(os, "getsid") else 0
+
+
 def diagnose_fork() -> str:
     """Return why children forked from this process will not receive updates, or an empty string.
 

@@ -1,5 +1,7 @@
 """How HTTP requests are counted, under both ASGI and WSGI."""
 
+import math
+
 from tars_settings.live.work.subject import Unit, UnitOutcome
 from tars_settings.protocol.query import PROBES
 
@@ -16,12 +18,24 @@ def subject_of(path: str) -> str:
     return PROBES if path.rstrip("/").rpartition("/")[2] in PROBE_NAMES else REQUESTS
 
 
-def is_stream(status: int, headers: object) -> bool:
-    """Return whether a response is a stream, which can still fail after its status has counted as a success."""
+def expected_body_bytes(method: str, status: int, headers: object) -> float:
+    """Return how many bytes make a response's body complete, or infinity if the response does not say."""
+    if method == "HEAD" or status in (204, 304):
+        return 0
     # Headers can also be an iterator. Reading that would leave none for the server.
-    if status != 200 or not isinstance(headers, (list, tuple)):
-        return False
-    return not any(name.lower() in ("content-length", b"content-length") for name, _ in headers)
+    if isinstance(headers, (list, tuple)):
+        for name, value in headers:
+            if name.lower() in ("content-length", b"content-length"):
+                return _parse_length(value)
+    return math.inf
+
+
+def _parse_length(value: str | bytes) -> float:
+    try:
+        return int(value)
+    except (TypeError, ValueError):
+        # Rejecting a malformed header is the server's job.
+        return math.inf
 
 
 def record_status(request: Unit, status: int) -> None:

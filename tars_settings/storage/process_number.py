@@ -20,6 +20,7 @@ from tempfile import gettempdir
 from tars_settings.errors import StorageError
 from tars_settings.limits import MAX_PROCESSES
 from tars_settings.protocol.crypto import short_hash
+from tars_settings.storage.descriptors import Descriptor
 from tars_settings.storage.locks import try_to_lock
 from tars_settings.storage.private_files import private_directory, private_directory_in_shared
 
@@ -50,22 +51,14 @@ class ProcessNumber:
 
     def __init__(self, number: int, lock: int | None, path: Path | None = None) -> None:
         self.number = number
-        self._descriptor = lock
-        self._identity = None if lock is None else os.fstat(lock)
+        self._descriptor = None if lock is None else Descriptor(lock)
         self._path = path
 
     @property
     def _lock(self) -> int | None:
-        """The lock file's descriptor, or None if it no longer refers to that file.
-
-        An application that daemonises closes all descriptors, and may then reuse this one for a file of its own.
-        """
-        if self._descriptor is None or self._identity is None:
-            return None
-        try:
-            return self._descriptor if os.path.samestat(os.fstat(self._descriptor), self._identity) else None
-        except OSError:
-            return None
+        """The lock file's descriptor, or None if it no longer refers to that file."""
+        descriptor = self._descriptor
+        return descriptor.number if descriptor and descriptor.is_ours() else None
 
     def count_crashes(self) -> int:
         """Return how many previous holders in a row crashed soon after their start. `record_start` resets this."""

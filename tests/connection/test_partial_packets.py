@@ -74,6 +74,24 @@ def test_a_websocket_sends_messages_that_do_not_fit_its_send_buffer() -> None:
         assert received == payloads
 
 
+def test_a_websocket_ping_gets_a_masked_pong() -> None:
+    pongs: list[bytes] = []
+
+    def handle(client: socket.socket) -> None:
+        with client.makefile("rb") as stream:
+            accept_websocket(client, stream)
+            next(read_frames(stream))
+            client.sendall(packet(0x82, connack(b"")) + packet(0x89, b"ping"))
+            pongs.append(stream.read1(10))
+            stream.read()
+
+    with serve(handle) as port, closing(connect(f"ws://127.0.0.1:{port}")) as connection:
+        wait_until(lambda: connection.poll(0.01) or pongs)
+    (pong,) = pongs
+    assert pong[:2] == bytes([0x8A, 0x80 | len(b"ping")])
+    assert list(read_frames(io.BytesIO(pong))) == [b"ping"]
+
+
 def test_paho_sends_through_the_private_method_that_we_override() -> None:
     def handle(client: socket.socket) -> None:
         with client.makefile("rb") as stream:

@@ -94,6 +94,11 @@ def test_broken_streams_are_a_problem_only_by_their_share(tars_fleet, wait, stre
     [
         pytest.param(200, [], {}, Tally(failed=1), id="broken stream"),
         pytest.param(200, [(b"Content-Length", b"5")], {}, Tally(succeeded=1), id="background task"),
+        pytest.param(200, iter([(b"content-length", b"5")]), {}, Tally(succeeded=1), id="iterator headers"),
+        pytest.param(200, [(b"content-length", b"9")], {}, Tally(failed=1), id="short body"),
+        pytest.param(
+            200, [(b"content-length", b"9")], {"http.response.body": RuntimeError}, Tally(failed=1), id="refused body"
+        ),
         pytest.param(204, [], {}, Tally(succeeded=1), id="background task without a body"),
         pytest.param(204, [], {"http.response.start": RuntimeError}, Tally(failed=1), id="refused header"),
         pytest.param(413, [], {"http.response.start": RuntimeError}, Tally(succeeded=1), id="limit on uploads"),
@@ -101,7 +106,7 @@ def test_broken_streams_are_a_problem_only_by_their_share(tars_fleet, wait, stre
         pytest.param(200, [], {"http.response.body": RuntimeError}, Tally(succeeded=1), id="client leaves later"),
     ],
 )
-def test_an_exception_after_the_status_fails_only_a_stream_or_a_refused_response(
+def test_an_exception_after_the_status_fails_only_an_incomplete_or_refused_response(
     tars_fleet, canary, status, headers, server_errors, expected
 ):
     async def app(_scope, _receive, send):
@@ -115,6 +120,66 @@ def test_an_exception_after_the_status_fails_only_a_stream_or_a_refused_response
 
     with suppress(KeyError, RuntimeError, OSError):
         asyncio.run(asgi.SettingsMiddleware(app, canary)({"type": "http"}, None, send))
+    assert read_tally(tars_fleet) == expected
+
+
+BROKEN_RESPONSES = [(200, None), (200, "9"), (200, "many"), (206, "9"), (206, None), (404, None)]
+
+
+@pytest.mark.parametrize("make_headers", [list, iter])
+@pytest.mark.parametrize(("status", "length"), BROKEN_RESPONSES)
+def test_any_asgi_response_fails_before_its_last_chunk(tars_fleet, canary, status, length, make_headers):
+    headers = [(b"content-length", length.encode())] if length else []
+    sent = asyncio.Queue()
+
+    async def app(_scope, _receive, send):
+        await send({"type": "http.response.start", "status": status, "headers": make_headers(headers)})
+        await send({"type": "http.response.body", "body": b"first", "more_body": True})
+        raise OSError
+
+    with pytest.raises(OSError):  # noqa: PT011
+        asyncio.run(asgi.SettingsMiddleware(app, canary)({"type": "http"}, None, sent.put))
+    assert list(sent.get_nowait()["headers"]) == headers
+    assert read_tally(tars_fleet) == Tally(failed=1)
+
+
+@pytest.mark.parametrize(
+    ("method", "before", "after"),
+    [
+        ("HEAD", [], [{"type": "http.response.body"}]),
+        ("GET", [], [{"type": "http.response.pathsend", "path": "model.bin"}]),
+        ("GET", [{"type": "http.response.early_hint"}], [{"type": "http.response.body", "body": b"hello"}]),
+    ],
+    ids=["head", "file", "early hint"],
+)
+def test_a_background_task_does_not_fail_a_complete_response(tars_fleet, canary, method, before, after):
+    start = {"type": "http.response.start", "status": 200, "headers": [(b"content-length", b"5")]}
+
+    async def app(_scope, _receive, send):
+        for message in (*before, start, *after):
+            await send(message)
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        asyncio.run(asgi.SettingsMiddleware(app, canary)({"type": "http", "method": method}, None, asyncio.Queue().put))
+    assert read_tally(tars_fleet) == Tally(succeeded=1)
+
+
+@pytest.mark.parametrize(
+    ("status", "length", "expected"),
+    [*[(*response, Tally(failed=1)) for response in BROKEN_RESPONSES], (200, "5", Tally(succeeded=1))],
+)
+def test_any_wsgi_response_fails_until_its_body_is_complete(tars_fleet, canary, status, length, expected):
+    def chunks():
+        yield b"first"
+        raise KeyError
+
+    def app(_, respond):
+        respond(f"{status} Status", [("Content-Length", length)] if length else [])
+        return chunks()
+
+    with pytest.raises(KeyError):
+        list(wsgi.SettingsMiddleware(app, canary)({}, lambda *_: None))
     assert read_tally(tars_fleet) == expected
 
 
@@ -133,7 +198,8 @@ def test_an_asgi_stream_that_raises_after_its_client_has_left_is_a_success(tars_
     assert read_tally(tars_fleet) == Tally(succeeded=1)
 
 
-def test_a_stream_fails_although_an_inner_middleware_has_completed_it(tars_fleet, canary):
+@pytest.mark.parametrize("options", [{}, {"status_code": 206}, {"headers": {"Content-Length": "9"}}], ids=str)
+def test_a_stream_fails_although_an_inner_middleware_has_completed_it(tars_fleet, canary, options):
     async def reply():
         yield "hello"
         raise KeyError
@@ -142,7 +208,7 @@ def test_a_stream_fails_although_an_inner_middleware_has_completed_it(tars_fleet
         return await call_next(request)
 
     app = FastAPI()
-    app.get("/")(lambda: StreamingResponse(reply()))
+    app.get("/")(lambda: StreamingResponse(reply(), **options))
     app.middleware("http")(pass_on)
     app.add_middleware(asgi.SettingsMiddleware, live=canary)
     with pytest.raises(KeyError):
@@ -189,26 +255,25 @@ class Response(SimpleNamespace):
         return iter([b"hello"])
 
 
-def pass_through(live, body, headers=()):
+def pass_through(live, body):
     def app(_, respond):
-        respond("200 OK", list(headers))
+        respond("200 OK", [])
         return body
 
     return wsgi.SettingsMiddleware(app, live)({"wsgi.file_wrapper": FileWrapper}, lambda *_: None)
 
 
 @pytest.mark.parametrize(
-    ("body", "headers"),
+    "body",
     [
-        pytest.param([b"hello"], [], id="list"),
-        pytest.param(FileWrapper(BytesIO()), [], id="wrapped file"),
-        pytest.param(BytesIO(), [], id="file"),
-        pytest.param(Response(streaming=False), [], id="Django's response"),
-        pytest.param(Response(), [("Content-Length", "5")], id="known length"),
+        pytest.param([b"hello"], id="list"),
+        pytest.param(FileWrapper(BytesIO()), id="wrapped file"),
+        pytest.param(BytesIO(), id="file"),
+        pytest.param(Response(streaming=False), id="Django's response"),
     ],
 )
-def test_only_a_stream_is_wrapped(canary, body, headers):
-    assert pass_through(canary, body, headers) is body
+def test_a_file_or_a_complete_body_is_not_wrapped(canary, body):
+    assert pass_through(canary, body) is body
 
 
 def test_a_wrapped_stream_keeps_its_chunks_and_attributes_and_is_closed_once(canary):

@@ -1,9 +1,11 @@
 """Which releases of other libraries `pyproject.toml` allows."""
 
 import ast
+import re
 import sys
 import tomllib
-from importlib.metadata import packages_distributions
+from configparser import ConfigParser
+from importlib.metadata import packages_distributions, version
 from pathlib import Path
 
 import pytest
@@ -62,6 +64,19 @@ def test_every_imported_package_is_declared_with_a_lower_bound() -> None:
             if declared.isdisjoint(map(canonicalize_name, distributions.get(module, [module])))
         ]
     assert undeclared == []
+
+
+def test_ci_tests_each_minor_version_of_paho_that_is_allowed() -> None:
+    """When paho releases a minor version, add an environment like `paho21` for the one before it."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    (paho,) = [it for it in map(Requirement, project["dependencies"]) if it.name == "paho-mqtt"]
+    older = ["1.6.1", *(f"2.{minor}.0" for minor in range(Version(version("paho-mqtt")).minor))]
+    tox = ConfigParser(interpolation=None)
+    tox.read(ROOT / "tox.ini")
+    *before_newest, newest = tox["tox"]["env_list"].split(", ")
+    pins = " ".join(tox.get(f"testenv:{name}", "deps", fallback="") for name in before_newest)
+    assert newest == "py"
+    assert set(paho.specifier.filter(older)) <= set(re.findall(r"paho-mqtt==(\S+)", pins))
 
 
 def test_a_dependency_above_its_minimum_fails_the_lowest_environment() -> None:

@@ -1,4 +1,4 @@
-"""A pytest plugin that fails unexpected skips. tox turns it on for a release, with its environment in TEST_NO_SKIPS."""
+"""A pytest plugin that fails unexpected skips. tox turns it on by naming its environment in TEST_NO_SKIPS."""
 
 import os
 

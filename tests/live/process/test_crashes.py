@@ -35,6 +35,15 @@ async def main():
         1 / 0
 asyncio.run(main())
 """
+CLICK = """
+import click
+@click.command()
+def main():
+    with join(Api) as live:
+        live.wait_until_ready()
+        click.get_current_context().exit({})
+main()
+"""
 STORED_BY_A_TOOLKIT = """
 def dispatch():
     try:
@@ -67,6 +76,8 @@ def last_problems(fleet: Fleet) -> tuple[str, ...]:
         ("start(); 1 / 0", ("exited with ZeroDivisionError",)),
         ("atexit.register(start().close); 1 / 0", ("exited with ZeroDivisionError",)),
         ("start()\nwith join(Database): sys.exit(3)", ("exited with SystemExit",)),
+        pytest.param(CLICK.format(0), (), id="click succeeds"),
+        pytest.param(CLICK.format(3), ("exited with Exit",), id="click fails"),
         ("start(); raise KeyboardInterrupt", ()),
         pytest.param(STORED_BY_A_TOOLKIT, (), id="caught and stored"),
     ],
