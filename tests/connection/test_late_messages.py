@@ -76,7 +76,7 @@ READS = (
     "explain stt-worker log_level --json",
     "history --json",
     "schema",
-    "apply {site.directory}/desired.json --prune --dry-run",
+    "apply {site.directory}/desired.json --prune-unlisted --dry-run",
     "push stt-worker silence_s=2 --dry-run",
     "keys list",
 )
@@ -191,8 +191,9 @@ def test_a_canary_rollout_finds_its_workers(site: Site, order: Order, seed: int)
 @with_orders(slow_lookups)
 def test_a_rollback_restores_the_previous_value(site: Site, order: Order, seed: int) -> None:
     lives = site.start_workers()
+    revision = next(it["epoch"] for it in site.ann.read("history", "stt-worker") if it["scope"] == "stt-worker")
     with LateBroker(order, seed).serving(site.url):
-        assert "3 of 3" in site.new_host().type("rollback", "stt-worker")
+        assert "3 of 3" in site.new_host().type("rollback", "stt-worker", revision)
     assert [live.current.vad_threshold for live in lives] == [0.6, 0.6, 0.6]
 
 

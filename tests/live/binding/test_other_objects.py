@@ -1,6 +1,10 @@
 """A worker reports the objects of a joined class that keep old values, and new objects get the worker's values."""
 
+import os
+import subprocess
+import sys
 from queue import Queue
+from unittest import mock
 
 import pytest
 from pydantic import BaseModel, Field
@@ -151,3 +155,17 @@ def test_a_new_object_has_temporary_values_until_the_last_class_has_left(tars_fl
             tars_fleet.push("app", {"rate": 2}, for_s=600)
         assert App().rate == 2
     assert App().rate == 1
+
+
+def test_the_wait_for_an_outdated_object_ends_although_a_test_has_stopped_the_clock(operator):
+    command = [sys.executable, "-m", "tars_settings", "push", "app", "rate=2", "--force", "--timeout", "30s"]
+    environment = os.environ | {
+        "TARS_SETTINGS_WRITER_KEY": str(operator.config.writer_key),
+        "TARS_SETTINGS_STATE_DIR": str(operator.config.state_dir),
+    }
+    with mock.patch("time.monotonic", return_value=5.0), join(App) as live:
+        assert live.wait_until_ready(30)
+        other = App()
+        output = subprocess.check_output(command, env=environment, text=True)
+    assert "1 pending a restart" in output
+    assert other.rate == 1

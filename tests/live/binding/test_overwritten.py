@@ -6,6 +6,7 @@ import pytest
 from pydantic import AliasChoices, BaseModel, Field, model_validator
 
 from tars_settings import Settings
+from tests.support.command_line import Person
 
 
 class Db(BaseModel):
@@ -116,3 +117,12 @@ def test_a_normalised_value_is_applied_and_validated_last(tars_fleet, values):
     live = tars_fleet.join(App)
     assert not tars_fleet.push("app", values).notes
     assert built[-1] == live.current.model_dump()
+
+
+def test_the_advice_for_a_discarded_value_names_the_code_and_not_a_local_value(tars_fleet, tmp_path):
+    tars_fleet.join(InInit)
+    tars_fleet.push("app", {"hosts": ["c"]})
+    ann = Person("ann", tmp_path)
+    assert "Change that code, or unset the value" in " ".join(ann.type("status").split())
+    ann.type("unset", "app", "hosts")
+    assert "Change that code" not in " ".join(ann.type("status").split())
