@@ -1,6 +1,7 @@
 """`fetch` and the integrations never start on the defaults of a host that has not read the service's values."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -9,6 +10,8 @@ from tars_settings import BrokerError, Settings, fetch, join
 from tars_settings.errors import NotReady
 from tars_settings.integrations import asgi, wsgi
 from tars_settings.live import live as live_module
+from tars_settings.protocol.events import Received, Subscribed
+from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_until
 
 DEFAULT, PUSHED = 1, 7
@@ -95,6 +98,49 @@ def test_a_host_that_has_started_once_needs_no_broker(fleet, start, cut_off, rat
     assert start(wait_s=60) == rate
     cut_off()
     assert start() == rate
+
+
+def start_without_the_last_journal(fleet, start):
+    """Start on a link that loses the instance's journal, and the acknowledgement that would end the read."""
+    link, lost = StallingLink(), []
+
+    def loses(event):
+        if isinstance(event, Received) and "/app@pi-3/" in event.topic:
+            lost.append(event)
+            return True
+        return isinstance(event, Subscribed) and len(event.topics) > 1
+
+    link.loses = loses
+    with link.installed(fleet.broker.url), ThreadPoolExecutor() as pool:
+        result = pool.submit(start, wait_s=2)
+        wait_until(lambda: lost or result.done())
+        link.skip_until(result.done)
+        return result.result()
+
+
+def test_a_partial_first_read_is_refused_and_does_not_count_at_the_next_start(fleet, start):
+    push(fleet, "app", rate=PUSHED - 1)
+    push(fleet, "app@pi-3", rate=PUSHED)
+    with pytest.raises(BrokerError, match="cannot read the settings of app"):
+        start_without_the_last_journal(fleet, start)
+    fleet.broker.stop()
+    with pytest.raises(BrokerError, match="cannot read the settings of app"):
+        start()
+    fleet.broker.start()
+    assert start(wait_s=10) == PUSHED
+    assert start_without_the_last_journal(fleet, start) == PUSHED
+
+
+def test_a_worker_caches_its_values_once_it_has_completed_a_partial_first_read(fleet):
+    push(fleet, "app", rate=PUSHED)
+    link = StallingLink()
+    link.loses = lambda event: isinstance(event, Subscribed) and len(event.topics) > 1
+    with link.installed(fleet.broker.url), join(App) as live:
+        link.skip_until(lambda: live.current.rate == PUSHED)
+        link.loses = lambda event: False
+        link.skip_until(lambda: live.wait_until_ready(0))
+    fleet.broker.kill()
+    assert (App().rate, fetch(App).rate) == (PUSHED, PUSHED)
 
 
 def test_a_refused_frozen_start_does_not_pin_the_defaults(fleet, start, monkeypatch):
