@@ -9,6 +9,7 @@ Only classes that run in one process are compared, because any other two may be 
 from collections.abc import Sequence
 from enum import Enum, auto
 from functools import cached_property
+from itertools import product
 from typing import NamedTuple
 
 from tars_settings.schema.aliases import find_field_names, find_names
@@ -76,6 +77,16 @@ def reaches_other_service(services: Sequence[Reader], name: str, key: str) -> bo
     matches = _list_matches(services, name, key)
     # An exact alias is pushed under its own name, and so reaches only the services that declare it.
     return _Match.NONE in matches and _Match.PATH not in matches
+
+
+def find_fallback_overreach(classes: Sequence[Schema], key: str) -> Overreach | None:
+    """Return the shared key, if *key* starts with one class's variable that is another's `fallback_name`."""
+    first, dot, rest = key.partition(".")
+    fields = {schema.properties[first].common for schema in classes if first in schema.properties}
+    for schema, field in product(classes, sorted(fields)):
+        if field in schema.properties and schema.properties[field].fallback_name == first:
+            return Overreach(field + dot + rest)
+    return None
 
 
 def find_separate_settings(classes: Sequence[Schema], key: str) -> list[str]:

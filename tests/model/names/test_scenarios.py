@@ -1,5 +1,7 @@
 """The smallest services in which a name could change a setting that no worker reads under it."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.model.names.judge import Verdict, judge
@@ -23,6 +25,16 @@ CASES = {
         SettingsClass("Orders", (DB,), prefix="APP_"),
         SettingsClass("Reports", (DB,), prefix="APP_", is_case_sensitive=True),
     ),
+    "a shared prefix that an alias ignores": (
+        "APP_POOL_SIZE",
+        replace(WITH_ALIAS, prefix="APP_"),
+        replace(WITHOUT_ALIAS, prefix="APP_"),
+    ),
+    "a shared prefix that a section's alias ignores": (
+        "APP_DB.pool_size",
+        SettingsClass("Orders", (replace(DB, aliases=("db",)),), prefix="APP_"),
+        SettingsClass("Reports", (DB,), prefix="APP_"),
+    ),
     "a case-sensitive neighbour": (
         "ORDERS_DB__POOL_SIZE",
         SettingsClass("Orders", (DB,), prefix="ORDERS_"),
@@ -43,3 +55,12 @@ def test_no_command_changes_another_setting(tars_fleet, tmp_path, case):
     for command in (trial.push, trial.push_file, trial.unset):
         effect = command(name)
         assert judge(effect, meanings) is not Verdict.WRONG, effect
+
+
+@pytest.mark.parametrize("name", ["POOL_SIZE", "REPORTS_POOL_SIZE"])
+def test_with_different_prefixes_each_variable_beside_an_alias_is_accepted(tars_fleet, tmp_path, name):
+    service = {"old": (replace(WITH_ALIAS, prefix="APP_"), replace(WITHOUT_ALIAS, prefix="REPORTS_"))}
+    trial = Trial(tars_fleet, tmp_path, service)
+    trial.start_workers()
+    effect = trial.push(name)
+    assert (effect.exit_code, len(effect.changed)) == (0, 1)
