@@ -126,3 +126,13 @@ def test_the_advice_for_a_discarded_value_names_the_code_and_not_a_local_value(t
     assert "Change that code, or unset the value" in " ".join(ann.type("status").split())
     ann.type("unset", "app", "hosts")
     assert "Change that code" not in " ".join(ann.type("status").split())
+
+
+@pytest.mark.parametrize("is_instance", [False, True], ids=["class", "instance"])
+def test_explain_names_the_application_as_the_source_of_what_replaced_a_pushed_value(tars_fleet, is_instance):
+    tars_fleet.join(InInit() if is_instance else InInit)
+    tars_fleet.push("app", {"hosts": ["c"], "stage": "beta"})
+    hosts, stage = tars_fleet.ask(tars_fleet.workers(), ["hosts", "stage"])["app@test"].settings
+    assert (hosts.value, hosts.source) == (["fixed"], "assignment: by the application")
+    assert hosts.hides[0].startswith('["c"] from fleet')
+    assert stage.source.startswith("fleet")
