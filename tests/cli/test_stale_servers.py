@@ -142,15 +142,12 @@ def test_a_second_host_does_not_overwrite_a_confirmed_push(ann: Person, ben: Per
     assert (settings.silence_s, settings.vad_threshold) == (3, 0.7)
 
 
-def test_without_a_fresh_server_nothing_is_trusted(
-    ben: Person, nodes: list[Node], caplog: pytest.LogCaptureFixture
-) -> None:
+def test_without_a_fresh_server_nothing_is_trusted(ben: Person, nodes: list[Node]) -> None:
     for node in nodes:
         node.freeze()
     assert "is stale" in ben.type("get", "stt-worker", "silence_s", "--reveal", exit_code=3)
-    caplog.clear()
-    assert fetch_as(ben, 2).silence_s == SttSettings.model_fields["silence_s"].default
-    assert "the settings of stt-worker may be stale" in caplog.text
+    with pytest.raises(BrokerError, match=r"has none cached: .* is stale"):
+        fetch_as(ben, 2)
 
 
 def test_an_open_fleet_moves_on_before_it_writes(ben: Person, nodes: list[Node]) -> None:

@@ -111,6 +111,7 @@ def test_unrelated_pushes_a_compaction_and_a_reconnect_change_no_order(tars_flee
         tars_fleet.push("api", values)
     routes, router = settings.routes, settings.router
     live.on_change(calls.put, "routes")
+    assert calls.get(timeout=30).new.routes == routes  # It has missed the pushes above.
     for rate in range(1, 14):  # A journal keeps only its last ten pushes complete.
         tars_fleet.push("api", {"rate": rate})
     reconnect(live)

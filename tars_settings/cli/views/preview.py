@@ -50,16 +50,15 @@ def _format_unchanged(snapshot: FleetSnapshot, plan: PlannedPush, keys: Sequence
     """Return the lines for keys whose values stay the same. A move to a new name gets one line for both names."""
     renames, label = Renames(snapshot, plan.scope), partial(format_key, snapshot, plan.scope)
     moves = {}
-    for new, value in plan.changes.values.items():
-        if old := renames.find_old_name(new, value):
-            moves[old] = moves[new] = Line(f"  ~ {label(new)}: moves from {old}, with the same value")
-    lines = []
+    for new, old in renames.find_old_names(plan.changes.values).items():
+        moves[old] = moves[new] = f"  ~ {label(new)}: moves from {old}, with the same value"
+    lines = {}
     for key in keys:
-        if key not in moves:
-            lines.append(Line(Span(f"  = {label(key)}: unchanged", "dim")))
-        elif moves[key] not in lines:
-            lines.append(moves[key])
-    return lines
+        if key in moves:
+            lines[moves[key]] = Line(moves[key])
+        else:
+            lines[key] = Line(Span(f"  = {label(key)}: unchanged", "dim"))
+    return list(lines.values())
 
 
 def format_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Line]:

@@ -77,11 +77,16 @@ def test_a_callback_that_fails_at_once_logs_no_new_secret(tars_fleet, caplog, mo
 
 def test_a_running_callback_logs_no_new_secret_from_the_joined_object(tars_fleet, caplog, monkeypatch):
     monkeypatch.setattr(binding, "UPDATE_WAIT_S", 60)
-    settings, has_changed = Api(), threading.Event()
-    live = tars_fleet.join(settings)
-    live.on_change(lambda change: has_changed.wait(60) and log_in(settings.code), "attempt")
+    settings, has_begun, has_changed = Api(), threading.Event(), threading.Event()
+
+    def log_in_late(change):
+        has_begun.set()
+        has_changed.wait(60)
+        log_in(settings.code)
+
+    tars_fleet.join(settings).on_change(log_in_late, "attempt")
     tars_fleet.push("api", {"attempt": 1}, timeout_s=0)
-    wait_until(lambda: live.status.running)
+    assert has_begun.wait(30)
 
     def let_the_callback_fail():
         has_changed.set()
