@@ -5,11 +5,13 @@ import os
 import socket
 import stat
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 
 from tars_settings import Settings, join
 from tars_settings.connection import client
+from tars_settings.connection.mqtt import Connection
 from tars_settings.protocol.events import Disconnected
 from tests.connection.sessions import connect
 from tests.support.brokers import Mosquitto
@@ -82,10 +84,19 @@ def test_a_connection_neither_uses_nor_closes_the_applications_sockets(scheme):
 
 def test_a_daemonised_worker_reconnects_and_applies_a_push(fleet):
     def daemonise():
-        before = find_sockets()
+        before, peers, poll = find_sockets(), {}, Connection.poll
+
+        def replace_and_poll(connection, timeout_s):
+            # A connection notices the loss between two steps, so do not race with one.
+            if not peers:
+                peers.update(replace_with_sockets(find_sockets() - before))
+            return poll(connection, timeout_s)
+
         with join(Api) as live:
             assert live.wait_until_ready(30)
-            peers = replace_with_sockets(find_sockets() - before)
+            with patch.object(Connection, "poll", replace_and_poll):
+                live.set_problem("disk", "is full")  # This wakes the worker's thread.
+                wait_until(lambda: peers)
             assert len(peers) == 3
             with fleet.operator() as operator:
                 operator.push("api", {"rate": 2}, force=True, timeout_s=0)

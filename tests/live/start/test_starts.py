@@ -219,6 +219,7 @@ def test_on_a_full_disk_a_worker_follows_the_fleet_and_saves_later(
     operator.push("stt-worker", {"vad_threshold": 0.6}, force=True)
     worker = start_worker(SttSettings)
     wait_until(lambda: list(fleet.state_dir().rglob("*.cache")))  # Everything is saved.
+    wait_until(lambda: any(it.is_online for it in operator.workers()))  # The worker may report after it has saved.
     _, maximum = resource.prlimit(worker.pid, resource.RLIMIT_FSIZE, (100, resource.RLIM_INFINITY))
     assert operator.push("stt-worker", {"vad_threshold": 0.8}, force=True).applied
     wait_until(lambda: worker.state.status.problems)
