@@ -95,7 +95,7 @@ def _generate_settings() -> Iterator[Setting]:
         yield Setting(section, name, kind, kind.description.format(f"{component} {activity}"))
 
 
-def create_class(base: type[M], *, is_small: bool, **class_keywords: str) -> type[M]:
+def create_class[M: BaseModel](base: type[M], *, is_small: bool, **class_keywords: str) -> type[M]:
     """Return a class of 300 settings, or the small class of 50 integers."""
     fields: dict[str, Any] = {}
     for key in SMALL_KEYS if is_small else (KEY, OVERRIDDEN_KEY):

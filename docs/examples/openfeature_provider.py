@@ -23,7 +23,7 @@ class SettingsProvider(AbstractProvider):
         settings = self._live.current.model_dump(mode="json")
         try:
             value = reduce(getitem, flag_key.split("."), settings)
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             raise FlagNotFoundError(f"there is no setting {flag_key}") from None
         return FlagResolutionDetails(value, reason=Reason.STATIC)
 

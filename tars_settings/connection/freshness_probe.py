@@ -127,7 +127,7 @@ def probe(server: BrokerAddress, runtime: Runtime, topics: Topics, scope: str) -
         try:
             with watch(server, runtime, new_topic(topics, scope), is_publisher=True) as session, session.published():
                 return session.read()
-        except (_DroppedError, LoginRefusedError):
+        except _DroppedError, LoginRefusedError:
             continue
     return ProbeResult.ABSENT
 

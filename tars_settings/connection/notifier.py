@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import asyncio
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
 RETRY_S = 5.0
 MAX_WAIT_S = 0.5 if os.name == "nt" else threading.TIMEOUT_MAX
 """The longest single wait. It is short on Windows, where Ctrl-C cannot interrupt a wait before Python 3.14."""
-
-T = TypeVar("T")
 
 
 class Notifier:
@@ -45,7 +43,7 @@ class Notifier:
             with suppress(RuntimeError):
                 future.get_loop().call_soon_threadsafe(_finish, future)
 
-    def wait(self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
+    def wait[T](self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
         """Block until *condition* returns a truthy value or the timeout elapses. Return its last result."""
         end_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
         with self.lock:
@@ -55,7 +53,7 @@ class Notifier:
                 self._changed.wait(min(left_s, MAX_WAIT_S, RETRY_S if self.retry else math.inf))
             return result
 
-    async def wait_async(self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
+    async def wait_async[T](self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
         """Like `wait`, without blocking the event loop."""
         # Imported here, because asyncio is slow to import, and the CLI does not need it.
         import asyncio
@@ -77,6 +75,6 @@ class Notifier:
             return condition()
 
 
-def _finish(future: "asyncio.Future[None]") -> None:
+def _finish(future: asyncio.Future[None]) -> None:
     if not future.done():
         future.set_result(None)

@@ -33,7 +33,7 @@ def expected_body_bytes(method: str, status: int, headers: object) -> float:
 def _parse_length(value: str | bytes) -> float:
     try:
         return int(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         # Rejecting a malformed header is the server's job.
         return math.inf
 

@@ -60,7 +60,7 @@ def decrypt(keys: Sequence[bytes], topic: str, payload: bytes) -> bytes | None:
             decompressor = zlib.decompressobj()
             content = decompressor.decompress(compressed, MAX_CONTENT_BYTES)
         # A payload that is too short to hold a nonce and a tag raises ValueError instead of CryptoError.
-        except (CryptoError, ValueError, zlib.error):
+        except CryptoError, ValueError, zlib.error:
             continue
         return content if decompressor.eof else None
     return None
@@ -96,7 +96,7 @@ class Signer:
 
     @classmethod
     @without_locals
-    def parse(cls, text: str) -> "Signer":
+    def parse(cls, text: str) -> Signer:
         """Parse the format that `str()` returns. Raises ConfigurationError if the key is invalid."""
         label, _, encoded = text.strip().partition(":")
         seed = _from_base64(encoded) if label == "private" else b""
@@ -120,7 +120,7 @@ def verify(public_key: str, purpose: str, fleet_id: str, body: bytes, signature:
     try:
         message = _signed_bytes(purpose, fleet_id, key_id(public_key), body)
         VerifyKey(bytes.fromhex(public_key)).verify(message, bytes.fromhex(signature))
-    except (CryptoError, ValueError):
+    except CryptoError, ValueError:
         return False
     # `fromhex` ignores whitespace, so a signature with spaces would pass the check above. Allow only 128 hex digits.
     return len(signature) == 128
@@ -158,13 +158,13 @@ class FleetKey(Struct, frozen=True):
     """
 
     @classmethod
-    def create(cls, root: str, read_key: bytes) -> "FleetKey":
+    def create(cls, root: str, read_key: bytes) -> FleetKey:
         """Return a key for all services of a fleet."""
         return cls(root, ALL, (read_key,))
 
     @classmethod
     @without_locals
-    def parse(cls, text: str) -> "FleetKey":
+    def parse(cls, text: str) -> FleetKey:
         """Parse the format that `str()` returns. Raises ConfigurationError if the key is invalid."""
         root, service = "", ""
         read_keys: list[bytes] = []
@@ -179,7 +179,7 @@ class FleetKey(Struct, frozen=True):
             read_keys.append(data[32:])
         return cls(root, service, tuple(read_keys))
 
-    def with_later_roots(self, text: str) -> "FleetKey":
+    def with_later_roots(self, text: str) -> FleetKey:
         """Return a copy that pins these comma-separated root ids. Raises ConfigurationError if one is invalid."""
         ids = tuple(part.strip() for part in text.split(","))
         if not all(re.fullmatch("[0-9a-f]{32}", root_id) for root_id in ids):
@@ -213,12 +213,12 @@ class FleetKey(Struct, frozen=True):
         """The ids of the read keys. Restricting a fleet key to one service does not change these ids (T8)."""
         return tuple(map(short_hash, self.keys_for(ALL)))
 
-    def with_last(self, read_key_ids: Collection[str]) -> "FleetKey":
+    def with_last(self, read_key_ids: Collection[str]) -> FleetKey:
         """Return a copy with these read keys moved to the end, so that they are not used for encryption (T8)."""
         keys = sorted(zip(self.read_key_ids, self.read_keys, strict=True), key=lambda pair: pair[0] in read_key_ids)
         return replace(self, read_keys=tuple(key for _, key in keys))
 
-    def for_service(self, service: str) -> "FleetKey":
+    def for_service(self, service: str) -> FleetKey:
         """Return a key restricted to one service and `_all`."""
         pairs = zip(self.keys_for(ALL), self.keys_for(service), strict=True)
         return FleetKey(self.root, service, tuple(common + own for common, own in pairs), self.later_roots)
@@ -262,5 +262,5 @@ def _from_base64(text: str) -> bytes:
     standard = text.replace("-", "+").replace("_", "/")
     try:
         return base64.b64decode(standard + "=" * (-len(text) % 4), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return b""

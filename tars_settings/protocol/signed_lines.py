@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Collection, Iterable
-from typing import TypeVar
 
 import msgspec
 from msgspec import Raw, Struct
@@ -22,8 +21,6 @@ It never occurs in valid UTF-8. See `mark_lone_surrogates`.
 """
 _ESCAPES = re.compile(rb"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)|\\.")
 """Matches every JSON escape. The group captures lone surrogates."""
-
-T = TypeVar("T")
 
 
 class _Envelope(Struct, omit_defaults=True):
@@ -49,7 +46,7 @@ class SignedLine(Struct, frozen=True):
 
     def signed_by(
         self, public_keys: Collection[str], purpose: str, fleet_id: str, others: Iterable[str] = ()
-    ) -> "SignedLine | None":
+    ) -> SignedLine | None:
         """Return the line with only verified signatures, or None unless all *public_keys* have signed it (M3).
 
         *others* are public keys whose signatures are optional, and are kept if they are valid. Any further signature
@@ -68,7 +65,7 @@ class SignedLine(Struct, frozen=True):
                     signatures[key_id(public_key)] = signature
         return SignedLine(self.id, self.body, signatures, self.version)
 
-    def is_in(self, lines: Iterable["SignedLine"]) -> bool:
+    def is_in(self, lines: Iterable[SignedLine]) -> bool:
         """Return whether one of these lines has the same version and body, and at least the same signatures."""
         return any(
             (line.id, line.version) == (self.id, self.version) and self.signatures.items() <= line.signatures.items()
@@ -102,11 +99,11 @@ def prepare_parsing(*content_types: object) -> None:
         msgspec.json.Decoder(content_type)
 
 
-def parse_json(data: bytes | Raw, content_type: type[T]) -> T | None:
+def parse_json[T](data: bytes | Raw, content_type: type[T]) -> T | None:
     """Decode JSON as *content_type*. Return None if it is malformed or does not match the type."""
     try:
         return msgspec.json.decode(data, type=content_type)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None
 
 
@@ -122,7 +119,7 @@ def encode_over(content: Struct, previous: bytes) -> bytes:
     return msgspec.json.encode(kept | known)
 
 
-def parse_with_source(data: bytes, content_type: type[T], name: str) -> tuple[T, bytes] | None:
+def parse_with_source[T](data: bytes, content_type: type[T], name: str) -> tuple[T, bytes] | None:
     """Return the decoded JSON and the exact bytes of its `Raw` field *name*, or None if decoding fails."""
     marked = data
     content = parse_json(data, content_type)

@@ -181,7 +181,7 @@ class Trust(Struct, frozen=True, dict=True):
             lines.append(self.newest_line)
         return (*lines, *self.later_lines)
 
-    def with_lines(self, lines: Collection[SignedLine]) -> "Trust":
+    def with_lines(self, lines: Collection[SignedLine]) -> Trust:
         """Return the trust after merging these documents, in any order. Invalid ones are ignored (T2).
 
         A root rotation supersedes every document of the old root, even one with a higher version. Otherwise a fleet
@@ -190,7 +190,7 @@ class Trust(Struct, frozen=True, dict=True):
         trust = self._walk_chain(lines)
         return trust if len(trust.root_changes) >= len(self.later_roots) else self
 
-    def _walk_chain(self, lines: Collection[SignedLine]) -> "Trust":
+    def _walk_chain(self, lines: Collection[SignedLine]) -> Trust:
         """Follow each root rotation in *lines*, then adopt the newest document of the last root."""
         candidates = self._find_successors(lines)
         rotations = [signed for signed in candidates if signed.document.root != self.root]
@@ -235,7 +235,7 @@ class Trust(Struct, frozen=True, dict=True):
                 successors.append(signed)
         return successors
 
-    def _with_later_lines(self, lines: Iterable[SignedLine]) -> "Trust":
+    def _with_later_lines(self, lines: Iterable[SignedLine]) -> Trust:
         """Keep newer documents in a format that this version cannot read, in order to relay them (M5)."""
         others = [writer.key for writer in self.document.writers] if self.document else []
         later_lines = list(self.later_lines)

@@ -30,7 +30,7 @@ class WorkerName(NamedTuple):
     """The position among the service's processes on the host, from 1. A placeholder has 0."""
 
     @staticmethod
-    def parse(text: str) -> "WorkerName":
+    def parse(text: str) -> WorkerName:
         """Parse a name. Never fails, because any member of the fleet can publish a status under any name.
 
         A name with an unknown suffix counts as an additional process of its host.
@@ -44,7 +44,7 @@ class WorkerName(NamedTuple):
         return WorkerName(service, deployment="", host=first, number=_parse_number(rest))
 
     @staticmethod
-    def placeholder(service: str, deployment: str) -> "WorkerName":
+    def placeholder(service: str, deployment: str) -> WorkerName:
         """Return the name of a deployment's placeholder."""
         return WorkerName(service, deployment, host="", number=0)
 

@@ -22,7 +22,7 @@ def find_syntax_error(parts: Sequence[Schema], current: Any, text: str) -> str:
     except json.JSONDecodeError as error:
         cause = re.sub("( starting)? at$", "", error.msg)
         return f"invalid JSON at line {error.lineno}, column {error.colno}: {cause[0].lower()}{cause[1:]}"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "invalid JSON: a number is too long, or the nesting is too deep"
     return ""
 

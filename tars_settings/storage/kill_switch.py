@@ -44,7 +44,7 @@ class Pin:
             # If a power cut brought the file back, the next freeze would use these outdated values.
             sync_directory(self._directory)
 
-    def _open(self) -> "LastKnownGood":
+    def _open(self) -> LastKnownGood:
         # Imported here, because that module loads diskcache, which is slow to import.
         from tars_settings.storage.last_known_good import LastKnownGood
 

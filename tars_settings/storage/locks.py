@@ -58,7 +58,7 @@ def try_to_lock(path: Path) -> int | None:
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         _lock(descriptor)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         # Another process holds the lock. Windows and SMB shares report that as PermissionError.
         os.close(descriptor)
         return None

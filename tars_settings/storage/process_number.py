@@ -118,7 +118,7 @@ class ProcessNumber:
             # On Windows, this also happens while number 1 is held, because a locked file cannot be read.
             return None
 
-    def claim_first(self) -> "ProcessNumber | None":
+    def claim_first(self) -> ProcessNumber | None:
         """Claim number 1 in addition to this one. Return None if it is taken."""
         if self._path is not None:
             path = _first_path(self._path)

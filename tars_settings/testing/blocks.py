@@ -4,12 +4,10 @@ import inspect
 from collections.abc import AsyncGenerator, Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial, wraps
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 from unittest.mock import patch
 from weakref import WeakKeyDictionary
 
-P = ParamSpec("P")
-F = TypeVar("F", bound=Callable[..., Any])
 Function = Callable[..., Any]
 CreateManager = Callable[[], AbstractContextManager[None]]
 
@@ -33,7 +31,7 @@ class Block:
     def __exit__(self, *error: Any) -> None:
         self._manager.__exit__(*error)
 
-    def __call__(self, target: F) -> F:
+    def __call__[F: Function](self, target: F) -> F:
         """Decorate a function, or each test method of a class."""
         if not isinstance(target, type):
             return cast("F", _wrap(target, self._create))
@@ -66,7 +64,7 @@ class Block:
         return test
 
 
-def as_block(generator: Callable[P, Iterator[None]]) -> Callable[P, Block]:
+def as_block[**P](generator: Callable[P, Iterator[None]]) -> Callable[P, Block]:
     """Like `contextmanager`, but the decorated function returns a `Block`."""
 
     @wraps(generator)

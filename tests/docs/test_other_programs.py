@@ -90,7 +90,7 @@ def get(port: int) -> dict[str, Any]:
     try:
         connection.request("GET", "/")
         return json.loads(connection.getresponse().read())
-    except (OSError, HTTPException, ValueError):
+    except OSError, HTTPException, ValueError:
         return {}
     finally:
         connection.close()

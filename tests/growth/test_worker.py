@@ -19,7 +19,7 @@ class Device(BaseModel):
     port: int = 0
 
     @model_validator(mode="after")
-    def require_id(self) -> "Device":
+    def require_id(self) -> Device:
         assert self.id
         return self
 

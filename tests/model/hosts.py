@@ -153,7 +153,7 @@ class Host:
     def _validate(self, model, tree):
         try:
             return self._observe(model(**self._to_arguments(model, tree), **self.shape.copy or {}))
-        except (ValidationError, AmbiguousError):
+        except ValidationError, AmbiguousError:
             return None
 
     def _to_arguments(self, model, tree):
@@ -235,7 +235,7 @@ def includes(held, pushed):
     if isinstance(pushed, dict):
         return isinstance(held, dict) and all(includes(held.get(name, UNSET), it) for name, it in pushed.items())
     if isinstance(pushed, list):
-        return isinstance(held, list) and len(held) == len(pushed) and all(map(includes, held, pushed))
+        return isinstance(held, list) and len(held) == len(pushed) and all(map(includes, held, pushed, strict=False))
     return normalise(held) == normalise(pushed)
 
 

@@ -30,7 +30,7 @@ class AppSettings(Settings, service="app"):
     room: str = Field(default="hall", validation_alias=AliasChoices("room", "title"))
 
     @model_validator(mode="after")
-    def _check_order(self) -> "AppSettings":
+    def _check_order(self) -> AppSettings:
         if self.low > self.high:
             raise ValueError("low must not be larger than high")
         return self

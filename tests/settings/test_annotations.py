@@ -48,7 +48,7 @@ def is_accepted_by_pydantic(variant: Variant) -> bool:
     try:
         with imported(variant, BaseSettings) as module:
             module.App(item=module.make(module.Model()))
-    except (NameError, TypeError, RuntimeError, SyntaxError, UserWarning):  # A name is undefined, for example.
+    except NameError, TypeError, RuntimeError, SyntaxError, UserWarning:  # A name is undefined, for example.
         return False
     return True
 

@@ -31,7 +31,7 @@ class Assignment(NamedTuple):
     def is_permanent(self) -> bool:
         return self.ends_unix_s == math.inf
 
-    def is_above(self, other: "Assignment") -> bool:
+    def is_above(self, other: Assignment) -> bool:
         return other.path[: len(self.path)] == self.path
 
 
@@ -87,7 +87,7 @@ def _signed_bodies(content: bytes, fleet_id: str, public_key: str) -> Iterator[b
     for text in set(content.split(b"\n")):
         try:
             signatures = json.loads(text)["sigs"].values()
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             continue
         body = text[text.index(b'"body":') + 7 : -1]
         if text.startswith(b'{"v":2,') and any(verify(public_key, "journal", fleet_id, body, s) for s in signatures):

@@ -44,7 +44,7 @@ class Swap:
     def is_ok(self) -> bool:
         return not (self.rivals.replaced or self.rivals.overwritten)
 
-    def knew(self, other: "Swap") -> bool:
+    def knew(self, other: Swap) -> bool:
         return any(assignment.by == other.delta.by for assignment in self.known)
 
 

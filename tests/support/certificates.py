@@ -21,7 +21,7 @@ class Certificate:
 class Authority:
     """A certificate authority with its files in *directory*. With a *parent*, it is an intermediate one."""
 
-    def __init__(self, directory: Path, parent: "Authority | None" = None) -> None:
+    def __init__(self, directory: Path, parent: Authority | None = None) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self._directory = directory
         self.ca = directory / "ca.pem"

@@ -139,7 +139,7 @@ class LateBroker:
             self._is_paused = False
 
     @contextmanager
-    def serving(self, url: str) -> Iterator["LateBroker"]:
+    def serving(self, url: str) -> Iterator[LateBroker]:
         """Serve the clients that are created for *url* inside the block. Running workers are unaffected."""
         real_wait = Notifier.wait
 

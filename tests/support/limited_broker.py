@@ -115,7 +115,7 @@ class LimitedSession:
         for queue in self._in_time, self._late:
             queue.put((0, b""))
 
-    def _send(self, queue: "Queue[tuple[float, bytes]]") -> None:
+    def _send(self, queue: Queue[tuple[float, bytes]]) -> None:
         with contextlib.suppress(OSError):
             while (message := queue.get())[1]:
                 due_s, data = message

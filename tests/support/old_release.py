@@ -36,7 +36,7 @@ with join(model) as live:
 """
 
 
-def extract_release(parent: Path, version: str) -> "OldRelease":
+def extract_release(parent: Path, version: str) -> OldRelease:
     """Return a release whose source is in a folder of *parent*. Idempotent, and safe in concurrent processes.
 
     Raises MissingHistoryError if git does not have the source, for example after a shallow clone.
@@ -64,7 +64,7 @@ class OldRelease:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
-    def start_worker(self, model: type[Settings], environment: Mapping[str, str]) -> "OldWorker":
+    def start_worker(self, model: type[Settings], environment: Mapping[str, str]) -> OldWorker:
         """Start a worker. The file of its class may import only what the old release has, too."""
         command = [sys.executable, "-c", WORKER, inspect.getfile(model), model.__name__]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}

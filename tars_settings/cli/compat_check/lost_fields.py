@@ -25,7 +25,7 @@ def decode(local: LocalInput) -> Any:
         return local.value
     try:
         return json.loads(local.value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return local.value
 
 

@@ -32,7 +32,7 @@ Findings = dict[str, dict[str, list["Finding"]]]
 """The findings by service and worker."""
 
 
-def kinds_in(findings: Findings) -> set["Kind"]:
+def kinds_in(findings: Findings) -> set[Kind]:
     """Return the kinds of all findings, of any service and worker."""
     kinds: set[Kind] = set()
     for workers in findings.values():

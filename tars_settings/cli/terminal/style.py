@@ -29,7 +29,7 @@ class Line:
     If the line wraps on a terminal, *indent* is the column at which it continues.
     """
 
-    def __init__(self, *parts: "str | Span | Line", indent: int | None = None) -> None:
+    def __init__(self, *parts: str | Span | Line, indent: int | None = None) -> None:
         self.indent = indent
         self.spans: list[Span] = []
         for part in parts:

@@ -70,7 +70,7 @@ class _Value(NamedTuple):
     real: Any
     shown: Any
 
-    def at(self, step: str | int) -> "_Value":
+    def at(self, step: str | int) -> _Value:
         if isinstance(step, str) and step not in self.real:
             return _ABSENT
         return _Value(self.real[step], self.shown[step])
@@ -84,14 +84,14 @@ class _Place(NamedTuple):
     label: str
     path: tuple[str | int, ...] = ()
 
-    def entry(self, name: str) -> "_Place":
+    def entry(self, name: str) -> _Place:
         if re.fullmatch(r"[\w-]+", name, re.ASCII):
             label = f"{self.label}.{name}"
         else:
             label = f"{self.label}[{json.dumps(name, ensure_ascii=False)}]"
         return _Place(self.key, label, path=(*self.path, name))
 
-    def item(self, index: int, names: Sequence[str]) -> "_Place":
+    def item(self, index: int, names: Sequence[str]) -> _Place:
         name = names[index] if names else index
         return _Place(self.key, f"{self.label}[{name}]", path=(*self.path, index))
 

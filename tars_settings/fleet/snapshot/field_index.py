@@ -15,7 +15,7 @@ class FieldIndex:
         self.assignments = assignments
         self._parts: dict[tuple[str, ...], FieldIndex] = {}
 
-    def in_scopes(self, *scopes: str) -> "FieldIndex":
+    def in_scopes(self, *scopes: str) -> FieldIndex:
         """Return the part that was pushed to these scopes."""
         if scopes not in self._parts:
             self._parts[scopes] = FieldIndex([it for it in self.assignments if it.scope in scopes])

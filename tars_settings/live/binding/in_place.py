@@ -10,7 +10,7 @@ that has the same fields as before, under the same key or at the same position.
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
@@ -44,8 +44,6 @@ from tars_settings.settings.validation.attempt import run_attempt
 from tars_settings.settings.validation.resolver import Purpose
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
-S = TypeVar("S", bound=Settings)
-
 _ADVICE = "Correct the application's assignments, and restart it"
 _CONFLICT = f"pushes are validated without them, because they conflict with the fleet's values. {_ADVICE}"
 
@@ -59,7 +57,7 @@ def require_mutable_settings(settings: object) -> None:
         raise TypeError(f"{name} is frozen, so no push can change this object: join({name}), and read live.current")
 
 
-def update_instance(
+def update_instance[S: Settings](
     instance: S,
     local: LocalValues,
     assignments: Sequence[Assignment],
@@ -105,7 +103,7 @@ def update_instance(
     return snapshot, local, problem
 
 
-def with_assigned(
+def with_assigned[S: Settings](
     local: LocalValues, built: Snapshot[S], instance: S, *, is_startup: bool
 ) -> tuple[LocalValues, str | None]:
     """Return *local* plus what the application has assigned to its instance since *built*, and a problem or None.
@@ -128,7 +126,7 @@ def with_assigned(
     return local, f"pushes are validated without them, because they are invalid: {attempt.message}. {_ADVICE}"
 
 
-def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
+def _rebuild[S: Settings](settings: S, local: LocalValues) -> Snapshot[S]:
     """Return a snapshot of an instance as first built: with its generated values, but without later assignments.
 
     If the instance is a copy, *local* stands in for its sources. If its values are no longer valid, or its origin is
@@ -148,7 +146,7 @@ def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     return Snapshot(copy, provenance.assignments)
 
 
-def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[AttributePath]) -> None:
+def _apply_changes[S: Settings](settings: S, seen: S, before: S, new: S, replaced: Set[AttributePath]) -> None:
     """Apply the difference between two snapshots to the application's object. If this raises, nothing was changed.
 
     Args:

@@ -5,18 +5,16 @@ A callback may restart the program. So a difference that the next start would fi
 
 import os
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from tars_settings.live.binding.binding import Binding
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.model import Settings, instantiated_classes
 
-S = TypeVar("S", bound=Settings)
-
 _FIRST_PROCESS_ID = os.getpid()
 
 
-def rebuild_first_object(binding: Binding[S]) -> S | None:
+def rebuild_first_object[S: Settings](binding: Binding[S]) -> S | None:
     """Return the settings that the application got when it first created the class's object. None if it has not."""
     assignments = instantiated_classes.get(binding.model, {}).get(binding.source)
     snapshot = binding.snapshot

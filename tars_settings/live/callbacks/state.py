@@ -2,15 +2,13 @@
 
 import threading
 from collections.abc import Callable
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pydantic_settings import BaseSettings
 
 from tars_settings.live.callbacks.async_calls import AsyncCall
 from tars_settings.live.loading import LoadingRollouts
 from tars_settings.settings.model import Settings
-
-S = TypeVar("S", bound=Settings)
 
 
 class FinishedCall(NamedTuple):
@@ -22,7 +20,7 @@ class FinishedCall(NamedTuple):
     """How it failed, such as `raised ValueError`, or an empty string."""
 
 
-class CallState(Generic[S]):
+class CallState[S: Settings]:
     """The calls of one callback. The thread that makes a call writes here, and other threads read without a lock."""
 
     def __init__(self, loaded: S | None, is_triggered_by: Callable[[BaseSettings, BaseSettings], bool]) -> None:
@@ -49,7 +47,7 @@ class CallState(Generic[S]):
         self.may_try_first_call = True
         """False in a forked child, until it turns out to be a pool process."""
 
-    def for_child(self, given: S | None) -> "CallState[S]":
+    def for_child(self, given: S | None) -> CallState[S]:
         """Return the state of a forked child: idle, without a problem, and as if it had loaded the *given* settings.
 
         *given* are the last settings that the callback has taken. If the parent has not finished loading them, the
@@ -61,7 +59,7 @@ class CallState(Generic[S]):
         child.may_try_first_call = False
         return child
 
-    def continue_from(self, parent: "CallState[S]") -> None:
+    def continue_from(self, parent: CallState[S]) -> None:
         """Go back to what the parent had loaded, so that its interrupted call counts as queued here."""
         self.loaded, self.loading = parent.loaded, parent.loading
 

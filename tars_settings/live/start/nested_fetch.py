@@ -12,12 +12,10 @@ Nothing is raised to end the inner fetch, because that would also cut the applic
 import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from tars_settings.logs import is_handling_our_record, only_to_stderr
 from tars_settings.settings.state.object_tree import are_same
-
-S = TypeVar("S")
 
 
 @dataclass(eq=False)
@@ -36,7 +34,7 @@ _fetches: list[_Fetch] = []
 """Those of all threads, because a fetch also logs on the thread of its connection."""
 
 
-def share_fetch(model: type[S], arguments: Mapping[str, Any], load: Callable[[], S]) -> S:
+def share_fetch[S](model: type[S], arguments: Mapping[str, Any], load: Callable[[], S]) -> S:
     """Call *load*. If a log filter repeats the call with the same arguments, both return the first finished object."""
     outer = _find_outer(model)
     if not outer:
@@ -64,7 +62,7 @@ def _find_outer(model: type) -> list[_Fetch]:
     return [fetch for fetch in _fetches.copy() if fetch.model is model and fetch.process_id == os.getpid()]
 
 
-def _first_result(fetch: _Fetch, settings: S) -> S:
+def _first_result[S](fetch: _Fetch, settings: S) -> S:
     fetch.results.append(settings)
     first: S = fetch.results[0]
     return first

@@ -12,7 +12,6 @@ import zlib
 from collections import Counter
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import TypeVar
 
 from tars_settings.limits import MAX_COUNTED_ROLLOUTS, MAX_SUBJECT_BYTES, MAX_SUBJECTS
 
@@ -110,7 +109,6 @@ class Pool(ctypes.Structure):
         return counts
 
 
-_Slot = TypeVar("_Slot", Pool, SubjectCounts)
 _reserved: list[Pool] = []
 _handles_by_class = Counter[str]()
 
@@ -127,7 +125,7 @@ def claim_pool(class_name: str) -> Pool:
     return _claim(_reserved, b"%08x" % zlib.crc32(name.encode())) or _new_pool()
 
 
-def _claim(slots: Sequence[_Slot], name: bytes) -> _Slot | None:
+def _claim[Slot: (Pool, SubjectCounts)](slots: Sequence[Slot], name: bytes) -> Slot | None:
     """Return the slot that has this name, or give the name to a free one. Return None if all are taken.
 
     The search starts at the name's hash, so that processes pick the same slot in whatever order they meet the names.

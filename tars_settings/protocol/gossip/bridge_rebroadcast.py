@@ -66,7 +66,7 @@ class Stamp(Struct, frozen=True):
         wait_s = self.next - unix_s
         return wait_s if 0 < wait_s <= _interval_s(self.count) else 0.0
 
-    def advance(self, unix_s: float, random: Random) -> "Stamp":
+    def advance(self, unix_s: float, random: Random) -> Stamp:
         """Return the stamp of the next rebroadcast."""
         count = min(self.count + 1, EARLY_REBROADCASTS)
         now, interval_s = int(unix_s), _interval_s(count)

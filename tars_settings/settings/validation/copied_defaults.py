@@ -25,7 +25,7 @@ class CopiedDefault(NamedTuple):
     given: Mapping[str, Any]
     """What the real sources set in that object, by input name."""
 
-    def descend(self, field: ModelField) -> "CopiedDefault | None":
+    def descend(self, field: ModelField) -> CopiedDefault | None:
         """Return the `CopiedDefault` of one of the object's fields, or None if its value has no copied parts."""
         default = value_at(with_pushed_names(self.default), (field.name,))
         given = self.given.get(field.input_in(self.given), {})

@@ -333,7 +333,7 @@ def test_the_clean_exit_of_the_only_worker_lets_no_value_through(join, fleet, mo
 def test_a_value_that_may_have_ended_workers_is_not_tried_on_another(join, fleet, asked, monkeypatch, actions):
     workers = [join(name, ModelSettings) for name in ("attic", "hall", "shed")]
     wait_for(fleet, 3)
-    lose_queries(monkeypatch, *map(partial(and_be_noticed, fleet), actions, workers))
+    lose_queries(monkeypatch, *map(partial(and_be_noticed, fleet), actions, workers, strict=False))
     with pytest.raises(PushError, match="went offline or restarted while validating"):
         fleet.push(SERVICE, {"model": "large"})
     assert (asked, fleet.history(SERVICE)) == ([], [])

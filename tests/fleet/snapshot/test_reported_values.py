@@ -27,7 +27,7 @@ class AppSettings(Settings, service="app"):
     high: int = Field(default=10, json_schema_extra={"restart": True})
 
     @model_validator(mode="after")
-    def _check_order(self) -> "AppSettings":
+    def _check_order(self) -> AppSettings:
         if self.low > self.high:
             raise ValueError("low must not be larger than high")
         return self

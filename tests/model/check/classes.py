@@ -96,10 +96,10 @@ class AppClass:
     def roles(self) -> set[str]:
         return {setting.role for setting in self.settings}
 
-    def with_setting(self, setting: Setting) -> "AppClass":
+    def with_setting(self, setting: Setting) -> AppClass:
         return replace(self, settings=(*self.settings, setting))
 
-    def with_change(self, setting: Setting, **changes: object) -> "AppClass":
+    def with_change(self, setting: Setting, **changes: object) -> AppClass:
         settings = list(self.settings)
         settings[settings.index(setting)] = replace(setting, **changes)
         return replace(self, settings=tuple(settings))

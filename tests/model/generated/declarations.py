@@ -74,7 +74,7 @@ class Kind(Enum):
 class Call(NamedTuple):
     """A call of a model's class, with expressions by field name."""
 
-    model: "Model"
+    model: Model
     arguments: dict
     is_validated: bool = False
     """Whether the arguments are input from a push. A default has Python values, which a dataclass does not convert."""
@@ -89,8 +89,8 @@ class Model:
     fields: dict[str, Field]
     config: dict[str, str] = field(default_factory=dict)
     validator: str = ""
-    parent: "Model | None" = None
-    subclass: "Model | None" = None
+    parent: Model | None = None
+    subclass: Model | None = None
     """A class that a default can be an instance of."""
 
     @property
@@ -152,7 +152,7 @@ class Model:
 
 @dataclass
 class OptionalModel:
-    model: "Model | Union"
+    model: Model | Union
 
     @property
     def annotation(self):

@@ -32,7 +32,7 @@ class Declaration:
 
     name: str
     aliases: tuple[str, ...]
-    fields: tuple["Declaration", ...]
+    fields: tuple[Declaration, ...]
 
 
 def generate_fields(random: Random, depth: int) -> tuple[Declaration, ...]:

@@ -19,7 +19,7 @@ class Declaration:
 
     name: str
     aliases: tuple[str, ...] = ()
-    fields: tuple["Declaration", ...] = ()
+    fields: tuple[Declaration, ...] = ()
 
     @property
     def names(self) -> tuple[str, ...]:

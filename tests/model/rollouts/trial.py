@@ -122,7 +122,7 @@ class Trial:
                     require_work=script.requires_work,
                     on_progress=self._on_progress,
                 )
-            except (OperatorKilled, PushError):
+            except OperatorKilled, PushError:
                 return None
             except BrokerError:
                 if not self._link.is_cut:
