@@ -1,7 +1,6 @@
 """A condition variable that both threads and asyncio tasks can wait on."""
 
 import math
-import os
 import threading
 import time
 from collections.abc import Callable
@@ -12,8 +11,8 @@ if TYPE_CHECKING:
     import asyncio
 
 RETRY_S = 5.0
-MAX_WAIT_S = 0.5 if os.name == "nt" else threading.TIMEOUT_MAX
-"""The longest single wait. It is short on Windows, where Ctrl-C cannot interrupt a wait before Python 3.14."""
+MAX_WAIT_S = threading.TIMEOUT_MAX
+"""The longest single wait. A longer timeout raises OverflowError."""
 
 
 class Notifier:

@@ -87,8 +87,7 @@ def tls_context(address: BrokerAddress) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=address.ca)
         if address.ca:
-            # Python 3.13 and later verify strictly by default, which rejects a CA that was created by following
-            # mosquitto's documentation.
+            # Python's strict default rejects a CA that was created by following mosquitto's documentation.
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if address.cert:
             # With an empty password, an encrypted key fails to load instead of prompting for its passphrase.

@@ -4,20 +4,23 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
-import pydantic_settings
-from pydantic_settings import PydanticBaseSettingsSource
-
-_SECRET_CLASS_NAMES = (
-    "SecretsSettingsSource",
-    "NestedSecretsSettingsSource",
-    "AWSSecretsManagerSettingsSource",
-    "AWSSystemsManagerSettingsSource",
-    "AzureKeyVaultSettingsSource",
-    "GoogleSecretManagerSettingsSource",
+from pydantic_settings import (
+    AWSSecretsManagerSettingsSource,
+    AWSSystemsManagerSettingsSource,
+    AzureKeyVaultSettingsSource,
+    GoogleSecretManagerSettingsSource,
+    NestedSecretsSettingsSource,
+    PydanticBaseSettingsSource,
+    SecretsSettingsSource,
 )
-# Look the classes up by name, because older versions of pydantic-settings lack some of them.
-_SECRET_CLASSES = tuple(
-    getattr(pydantic_settings, name) for name in _SECRET_CLASS_NAMES if hasattr(pydantic_settings, name)
+
+_SECRET_CLASSES = (
+    SecretsSettingsSource,
+    NestedSecretsSettingsSource,
+    AWSSecretsManagerSettingsSource,
+    AWSSystemsManagerSettingsSource,
+    AzureKeyVaultSettingsSource,
+    GoogleSecretManagerSettingsSource,
 )
 
 

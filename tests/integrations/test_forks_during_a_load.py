@@ -185,7 +185,6 @@ def test_a_process_that_the_callback_starts_does_not_repeat_the_call(operator, s
     check_that_helpers_do_not_repeat_the_call(operator)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="threads cannot inherit the context")
 def test_a_process_that_the_callback_starts_does_not_repeat_it_if_threads_inherit_the_context(operator, monkeypatch):
     # This is the default of free-threaded builds. The callback's thread then looks like gunicorn's own.
     monkeypatch.setenv("PYTHON_THREAD_INHERIT_CONTEXT", "1")

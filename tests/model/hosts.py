@@ -235,7 +235,7 @@ def includes(held, pushed):
     if isinstance(pushed, dict):
         return isinstance(held, dict) and all(includes(held.get(name, UNSET), it) for name, it in pushed.items())
     if isinstance(pushed, list):
-        return isinstance(held, list) and len(held) == len(pushed) and all(map(includes, held, pushed, strict=False))
+        return isinstance(held, list) and len(held) == len(pushed) and all(map(includes, held, pushed, strict=True))
     return normalise(held) == normalise(pushed)
 
 

@@ -15,15 +15,15 @@ class Spelling(NamedTuple):
     value: str = "$db"
     path: str | None = ""
     """The rest of the key that leads to the `Db`. None if it has no key, so that it can only be pushed whole."""
-    since: tuple[int, int] = (3, 11)
+    since: tuple[int, int] = (3, 14)
 
 
-def holder(code: str, annotation: str = "Holder", since: tuple[int, int] = (3, 11)) -> Spelling:
+def holder(code: str, annotation: str = "Holder", since: tuple[int, int] = (3, 14)) -> Spelling:
     """Return the spelling of a class `Holder` with a field `db`."""
     return Spelling(annotation, code, "Holder(db=$db)", ".db", since)
 
 
-def in_dict(annotation: str, code: str, since: tuple[int, int] = (3, 11)) -> Spelling:
+def in_dict(annotation: str, code: str, since: tuple[int, int] = (3, 14)) -> Spelling:
     return Spelling(annotation, code, '{"db": $db}', ".db", since)
 
 
@@ -80,19 +80,17 @@ SPELLINGS = {
     "generic NamedTuple": Spelling(
         "Pair[Db]", "class Pair(NamedTuple, Generic[T]):\n    db: T", "Pair($db)", path=None
     ),
-    "type statement": Spelling("Alias", "type Alias = Db | None", since=(3, 12)),
-    "generic type statement": in_dict("Named[Db]", "type Named[V] = dict[str, V]", (3, 12)),
-    "nested type statements": in_dict(
-        "Named[Db]", "type Maybe[V] = V | None\ntype Named[V] = dict[str, Maybe[V]]", (3, 12)
-    ),
-    "dataclass with a parameter": holder("@dataclass\nclass Holder[V]:\n    db: V", "Holder[Db]", (3, 12)),
-    "bound parameter": holder("class Holder[V: Db](BaseModel):\n    db: V", since=(3, 12)),
-    "defaulted parameter": holder("@dataclass\nclass Holder[V = Db]:\n    db: V", since=(3, 13)),
-    "defaulted alias": in_dict("Named", "type Named[V = Db] = dict[str, V]", (3, 13)),
-    "half defaulted alias": in_dict("Named[str]", "type Named[K, V = Db] = dict[K, V]", (3, 13)),
-    "lazy annotation": holder("class Holder(BaseModel):\n    db: Db | None = $default", since=(3, 14)),
-    "lazy annotation in a dataclass": holder("@dataclass\nclass Holder:\n    db: Db | None = $default", since=(3, 14)),
-    "lazy annotation in a TypedDict": in_dict("Holder", "class Holder(TypedDict):\n    db: NotRequired[Db]", (3, 14)),
+    "type statement": Spelling("Alias", "type Alias = Db | None"),
+    "generic type statement": in_dict("Named[Db]", "type Named[V] = dict[str, V]"),
+    "nested type statements": in_dict("Named[Db]", "type Maybe[V] = V | None\ntype Named[V] = dict[str, Maybe[V]]"),
+    "dataclass with a parameter": holder("@dataclass\nclass Holder[V]:\n    db: V", "Holder[Db]"),
+    "bound parameter": holder("class Holder[V: Db](BaseModel):\n    db: V"),
+    "defaulted parameter": holder("@dataclass\nclass Holder[V = Db]:\n    db: V"),
+    "defaulted alias": in_dict("Named", "type Named[V = Db] = dict[str, V]"),
+    "half defaulted alias": in_dict("Named[str]", "type Named[K, V = Db] = dict[K, V]"),
+    "lazy annotation": holder("class Holder(BaseModel):\n    db: Db | None = $default"),
+    "lazy annotation in a dataclass": holder("@dataclass\nclass Holder:\n    db: Db | None = $default"),
+    "lazy annotation in a TypedDict": in_dict("Holder", "class Holder(TypedDict):\n    db: NotRequired[Db]"),
     "lazy import": holder(
         "lazy from collections.abc import Mapping\n"
         "@dataclass\nclass Holder:\n    db: $Db\n    tags: Mapping | None = None",

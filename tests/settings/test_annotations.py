@@ -283,7 +283,6 @@ class Row[Key: {0}](NamedTuple):
     key: Key
     amount: Amount
 """
-QUOTED_ANNOTATION = "class Row(NamedTuple): amount: '{0}'"
 
 
 @pytest.fixture(
@@ -293,8 +292,7 @@ QUOTED_ANNOTATION = "class Row(NamedTuple): amount: '{0}'"
 def row(request: pytest.FixtureRequest) -> type:
     """A named tuple whose fields have a type that only type checkers can evaluate."""
     names = {"NamedTuple": NamedTuple, "json": json, "__name__": __name__}
-    source = LAZY_ANNOTATIONS if sys.version_info >= (3, 12) else QUOTED_ANNOTATION
-    exec(source.format(request.param), names)
+    exec(LAZY_ANNOTATIONS.format(request.param), names)
     return names["Row"]
 
 

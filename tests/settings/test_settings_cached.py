@@ -1,14 +1,9 @@
-"""The migration guide's recipe for `settings_cached()`, the getter of pydantic-settings 2.16."""
+"""The migration guide's recipe for `settings_cached()`, the getter of pydantic-settings."""
 
 import logging
 
-import pytest
-from pydantic_settings import BaseSettings
-
 from tars_settings import Settings, fetch, join
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.skipif(not hasattr(BaseSettings, "settings_cached"), reason="needs pydantic-settings 2.16")
 
 
 def test_the_joined_object_follows_pushes_until_the_cache_is_cleared(tars_fleet, caplog):

@@ -1,4 +1,4 @@
-"""No SQLite connection is left to the garbage collector, which warns about it since Python 3.13."""
+"""No SQLite connection is left to the garbage collector, which warns about it."""
 
 import resource
 import sqlite3

@@ -26,7 +26,7 @@ class Authority:
         self._directory = directory
         self.ca = directory / "ca.pem"
         self._key = directory / "ca.key"
-        usage = "keyUsage = critical, keyCertSign, cRLSign"  # Python 3.13 requires it
+        usage = "keyUsage = critical, keyCertSign, cRLSign"  # Python requires it
         names = ("-subj", "/CN=middle", "-CA", parent.ca, "-CAkey", parent._key) if parent else ("-subj", "/CN=test")
         _openssl(*_NEW_KEY, "-x509", *names, "-addext", usage, "-keyout", self._key, "-out", self.ca)
 

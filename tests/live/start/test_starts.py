@@ -340,7 +340,7 @@ def test_a_worker_follows_after_a_fork_that_used_up_the_last_thread(fleet: Broke
         with join(SttSettings) as live:
             assert live.wait_until_ready(30)
             resource.setrlimit(resource.RLIMIT_NPROC, (1, maximum))
-            with pytest.raises(OSError, match="Errno"):  # Python 3.11.2 of Debian 12 loses the number.
+            with pytest.raises(BlockingIOError):
                 os.fork()
             assert live.status.state == "offline"
             resource.setrlimit(resource.RLIMIT_NPROC, (maximum, maximum))

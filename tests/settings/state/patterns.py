@@ -728,11 +728,9 @@ class SetByAssignmentHook(Base):
         self.url = self.url.strip()
 
 
-if hasattr(PrivateAttr(), "default_factory_takes_validated_data"):  # Older versions of pydantic lack this.
-
-    @follows(private_client, is_kept=True)
-    class PrivateFactoryReadsData(Base):
-        _client: Any = PrivateAttr(default_factory=lambda data: Client(data["url"]))
+@follows(private_client, is_kept=True)
+class PrivateFactoryReadsData(Base):
+    _client: Any = PrivateAttr(default_factory=lambda data: Client(data["url"]))
 
 
 @dataclasses.dataclass
