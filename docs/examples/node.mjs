@@ -10,6 +10,7 @@ import redisEmitter from "mqemitter-redis";
 const config = JSON.parse(readFileSync(process.argv[2], "utf8"));
 const users = new Map(Object.entries(config.users));
 const DENIED = 128;
+const NO_RETAINED = 2;
 const PROBE = /^system\/config\/[^/]+\/_probe\/[^/]+$/;
 
 // A node that loses Redis misses messages. Exit, so that its clients reconnect and catch up.
@@ -62,10 +63,18 @@ broker.on("subscribe", (subscriptions, client) => client.emit("subscribed", subs
 
 async function sendRetained(client) {
   const [subscriptions] = await once(client, "subscribed");
-  const topics = subscriptions.filter(({ qos }) => qos !== DENIED).map(({ topic }) => topic);
+  const topics = subscriptions.filter(({ qos, rh }) => qos < DENIED && rh !== NO_RETAINED).map(({ topic }) => topic);
+  if (topics.length === 0) return;
   for await (const message of readRetained(topics)) {
     if (client.closed) return;
-    await new Promise((done) => client.deliverQoS({ ...message, retain: true, brokerId: null }, done));
+    const packet = { ...message, retain: true, brokerId: null };
+    if (message.messageExpiry) {
+      // The status of a killed pod expires.
+      const secondsLeft = Math.ceil((message.messageExpiry - Date.now()) / 1000);
+      if (secondsLeft <= 0) continue;
+      packet.properties = { ...message.properties, messageExpiryInterval: secondsLeft };
+    }
+    await new Promise((done) => client.deliverQoS(packet, done));
   }
 }
 

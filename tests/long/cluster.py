@@ -238,7 +238,8 @@ def test_a_read_only_user_reads_what_the_worker_holds(trial: SpreadTrial) -> Non
     assert "mark_0" in trial.held_marks()["pi-0"]
     for number in range(3):
         guest = trial.operator(f"guest-{number}", replace_all(trial.cluster.url, GUEST))
-        assert guest.read("get", f"{SERVICE}@pi-0", "mark_0") == 1
+        # The guest may not query the worker, so the value is unconfirmed.
+        assert guest.read("get", f"{SERVICE}@pi-0", "mark_0", exit_code=5) == 1
 
 
 def test_no_node_is_taken_to_be_late(trial: SpreadTrial) -> None:
@@ -261,6 +262,26 @@ def test_retained_messages_precede_the_next_acknowledgement(cluster: Cluster) ->
     assert events == [Subscribed, Received] * 10
 
 
+def test_a_retained_message_expires(cluster: Cluster) -> None:
+    topic = "system/config/robot/test"
+    with closing(connect(cluster.url)) as connection:
+        connection.publish(topic, b"x", expiry_s=3)
+        wait_until(lambda: read_retained(connection, topic))
+        wait_until(lambda: not read_retained(connection, topic))
+
+
+def test_a_subscription_can_decline_the_retained_messages(cluster: Cluster) -> None:
+    topic = "system/config/robot/test"
+    cluster.publish(topic, b"x")
+    events = []
+    with closing(connect(cluster.url)) as connection:
+        connection.stop_echo(topic, may_unsubscribe=False)
+        connection.subscribe([topic])
+        while len(events) < 3:
+            events += [type(event) for event in connection.poll(1) if isinstance(event, Received | Subscribed)]
+    assert events == [Subscribed, Subscribed, Received]
+
+
 def test_the_script_enforces_passwords_and_acls(cluster: Cluster) -> None:
     url, topic = cluster.nodes[0].url, "system/config/robot/test"
     for login in ("worker:wrong@", "nobody:secret@", ""):
@@ -269,7 +290,7 @@ def test_the_script_enforces_passwords_and_acls(cluster: Cluster) -> None:
     guest_url = replace_all(url, GUEST)
     with pytest.raises(LoginRefusedError):
         connect(guest_url, Publish(topic, b"will"))
-    with closing(connect(guest_url)) as guest, pytest.raises(BrokerError, match="closed the connection"):
+    with closing(connect(guest_url)) as guest, pytest.raises(BrokerError, match="does not let this user write"):
         write_retained(guest, topic, b"x")
     with closing(connect(guest_url)) as guest, pytest.raises(BrokerError, match="does not let this user read"):
         read_retained(guest, "$SYS/#")
