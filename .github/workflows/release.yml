@@ -18,7 +18,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - name: Check that the tag names this version
         run: |
           version=$(python -c 'import runpy; print(runpy.run_path("tars_settings/version.py")["VERSION"])')

@@ -1,5 +1,5 @@
 # Dockerfile
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY tars-settings /src/tars-settings
 RUN pip install --no-cache-dir /src/tars-settings
 RUN install -d -o 12345 /state

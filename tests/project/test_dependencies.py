@@ -23,6 +23,7 @@ REPAIRED = [
     ("PyNaCl", "1.6.2", "CVE-2025-69277"),
     ("starlette", "1.3.1", "CVE-2026-48710, CVE-2026-48818, CVE-2026-54282, CVE-2026-54283"),
     ("pydantic-settings", "2.14.2", "GHSA-4xgf-cpjx-pc3j"),
+    ("click", "8.3.3", "CVE-2026-7246"),
 ]
 """The first release without these weaknesses. Add a line for each new advisory, and raise the bound."""
 

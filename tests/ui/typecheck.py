@@ -16,7 +16,7 @@ from tars_settings.ui.api.routes import OPERATIONS
 from tars_settings.ui.views.page_state import PageState
 
 HERE = Path(__file__).parent
-TYPESCRIPT = "typescript@5.9"
+TYPESCRIPT = "typescript@7.1.2"
 SCALARS = {"string": "string", "integer": "number", "number": "number", "boolean": "boolean", "null": "null"}
 
 
