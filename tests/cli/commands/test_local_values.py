@@ -176,6 +176,7 @@ def test_save_keeps_only_the_matching_settings(ann: Person, api: Join, tmp_path:
     ann.type("push", "api", "port=25", 'audio={"gain": 2, "rate": 3}', "levels.db=DEBUG")
     file = tmp_path / "saved.json"
     for term, expected in {"gain": {"audio.gain": 2}, "levels": {"levels.db": "DEBUG"}, "port": {"port": 25}}.items():
+        file.unlink(missing_ok=True)
         ann.type("list", "api", term, "--save", file)
         assert json.loads(file.read_text()) == {"api": expected}
     assert "no setting of api matches" in ann.type("list", "api", "nothing", "--save", file, exit_code=2)

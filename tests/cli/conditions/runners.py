@@ -1,6 +1,7 @@
 """Ways to run a command. Each prepares what the command needs, and returns its result in JSON."""
 
 import json
+import re
 import shlex
 import signal
 from collections.abc import Iterator
@@ -38,6 +39,25 @@ def apply_file(deployment: Deployment, person: Person, line: str) -> Result:
 def import_backup(deployment: Deployment, person: Person, line: str) -> Result:
     deployment.ann.type("export", "fleet.jsonl")
     return type_line(deployment, person, line)
+
+
+def replace_file(deployment: Deployment, person: Person, line: str) -> Result:
+    """Write over the file that Ann has written with the same command. A refusal must leave it as it was."""
+    *command, name = shlex.split(line)
+    deployment.ann.type(*command, name)
+    complete = Path(name).read_bytes()
+    result = type_line(deployment, person, line)
+    assert result.exit_code == 0 or Path(name).read_bytes() == complete
+    return result
+
+
+def import_outdated_backup(deployment: Deployment, person: Person, line: str) -> Result:
+    """Import a backup that has a value which Ann has changed since."""
+    deployment.ann.type("push", "stt-worker", "rate=7")
+    deployment.ann.type("export", "outdated.jsonl")
+    deployment.ann.type("push", "stt-worker", "rate=2")
+    result = type_line(deployment, person, line)
+    return result._replace(stderr=re.sub(r"--to \d+", "--to REVISION", result.stderr))
 
 
 def forget_worker(deployment: Deployment, person: Person, line: str) -> Result:

@@ -144,6 +144,22 @@ ROWS = [
         ),
     ),
     Row(
+        "export complete.jsonl",
+        dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "it has pushes to tts, which your fleet key cannot read")),
+        run=runners.replace_file,
+    ),
+    Row(
+        "list --save complete.yaml",
+        dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "it has values of tts that this command cannot find")),
+        run=runners.replace_file,
+    ),
+    Row(
+        "import outdated.jsonl",
+        dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "the fleet key is for stt-worker only")),
+        run=runners.import_outdated_backup,
+        exit_code=1,
+    ),
+    Row(
         "import fleet.jsonl",
         dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "the fleet key is for stt-worker only")),
         run=runners.import_backup,
