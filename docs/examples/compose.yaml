@@ -24,7 +24,7 @@ services:
 
 secrets:
   fleet.key:
-    file: fleet.key
+    file: secrets/fleet.key
 
 volumes:
   broker:

@@ -90,10 +90,9 @@ PROMPTS = [
     Prompt(push_values, "rollback stt-worker", "Push these values?"),
     Prompt(start_a_rollout, "rollback stt-worker@canary", "Abort the rollout"),
     Prompt(use_an_editor_that_errs, "edit stt-worker", "Edit the file again?", is_repeated_after_enter=True),
-    Prompt(lose_a_worker, "keys remove bob", "Remove bob now?"),
+    Prompt(lose_a_worker, "keys remove bob", "lose any such values?"),
     Prompt(let_bob_push_a_number, "keys revoke bob", "Keep all of them", is_repeated_after_enter=True),
     Prompt(let_bob_push_a_secret, "keys revoke bob", "Remove the key and these values?"),
-    Prompt(let_bob_push_a_number, "keys revoke bob --since 2999-01-01", "Keep them all?"),
     Prompt(start_a_rotation, "keys rotate read --finish", "Do all workers have it?"),
 ]
 

@@ -65,7 +65,7 @@ def test_the_steps_finish_a_rotation_that_forged_reports_have_blocked(
     broker: Mosquitto, ann: Person, tmp_path: Path
 ) -> None:
     find_program("mosquitto_sub")
-    cut_off, delete_reports, *steps_1_and_2 = read_blocks(DOCS / "run/recovery.rst", "Respond to a compromise")
+    cut_off, delete_reports, *later_steps = read_blocks(DOCS / "run/recovery.rst", "Respond to a compromise")
 
     with Workers(ann.fleet, broker, tmp_path) as workers:
         healthy = workers.join("kitchen", SttSettings)
@@ -87,9 +87,9 @@ def test_the_steps_finish_a_rotation_that_forged_reports_have_blocked(
     new_login = {"TARS_SETTINGS_BROKER": broker.url.replace(OLD_PASSWORD, NEW_PASSWORD)}
     with Workers(ann.fleet | new_login, broker, tmp_path) as workers:
         workers.join("kitchen")
-        # With a pipe, `keys remove` does not ask whether to wait for the invented worker, which this host remembers.
-        with Reader(tmp_path, {"keys remove operator": "keys remove operator | cat"}) as reader:
-            for block in steps_1_and_2:
+        # As in a script, where `keys remove` refuses while this host remembers the invented worker.
+        with Reader(tmp_path, {"tars-settings keys remove": "true | tars-settings keys remove"}) as reader:
+            for block in later_steps:
                 reader.follow_block(block)
         both_keys = ann.read("keys", "rotate", "read")["environment"]
 

@@ -207,7 +207,18 @@ def test_the_kubernetes_manifest_declares_what_it_uses() -> None:
             assert variables["TARS_SETTINGS_FLEET_KEY"] == f"{mounts['keys']}/fleet.key"
             deployments.append(variables["TARS_SETTINGS_DEPLOYMENT"])
     assert deployments == ["main", "canary"]
-    assert "generic stt-worker --from-file=fleet.key\n" in (DOCS / "run/kubernetes.rst").read_text()
+    assert "generic stt-worker --from-file=fleet.key=/dev/stdin\n" in (DOCS / "run/kubernetes.rst").read_text()
+
+
+def test_the_manual_writes_the_fleet_key_only_into_a_private_directory() -> None:
+    secret = yaml.safe_load((DOCS / "examples/compose.yaml").read_text())["secrets"]["fleet.key"]["file"]
+    written = []
+    for page in DOCS.rglob("*.rst"):
+        text = page.read_text()
+        for path in re.findall(r"> (\S*fleet\.key)", text):
+            assert f"install -d -m 700 {path.rpartition('/')[0]}\n" in text, page
+            written.append(path)
+    assert secret in written
 
 
 def metrics_in(page: str) -> set[str]:

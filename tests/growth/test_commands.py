@@ -14,6 +14,7 @@ from tars_settings.schema import model
 from tests.growth.fleets import BROKER_OPTIONS, LargeFleet
 from tests.growth.lines import assert_linear
 from tests.support.brokers import Mosquitto
+from tests.support.command_line import TODAY, read_before_today
 from tests.support.runtimes import SetRuntime
 
 NewFleet = Callable[[], LargeFleet]
@@ -59,12 +60,13 @@ def test_workers_with_an_override_each(command: str, new_fleet: NewFleet) -> Non
     assert_linear(prepare, 20)
 
 
-@pytest.mark.parametrize("command", ["keys remove ops-1", "keys revoke ops-1 --since 9999-01-01"])
+@pytest.mark.parametrize("command", ["keys remove ops-1", f"keys revoke ops-1 --since {TODAY}"])
 def test_scopes_of_a_departing_operator(command: str, new_fleet: NewFleet) -> None:
     def prepare(workers: int) -> Callable[[], str]:
         fleet = new_fleet()
         fleet.add_service("gateway", workers=workers, has_overrides=True)
         owner = fleet.owner("ann")
+        read_before_today(owner)
         owner.type("status")
         return partial(owner.type, *command.split())
 

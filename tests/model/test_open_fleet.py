@@ -21,7 +21,7 @@ from tars_settings.fleet.credentials.credentials import save_operator_config
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, new_signer, other_host, owned_fleet
-from tests.support.command_line import TOPICS, Person
+from tests.support.command_line import TOPICS, Person, finish_rotation_anyway
 from tests.support.waiting import wait_until
 
 HISTORIES = 5
@@ -143,7 +143,7 @@ class History:
     def rotate_read(self) -> None:
         """Take the next step of a rotation."""
         if self.is_rotating:
-            self.owner.type("keys", "rotate", "read", "--finish")
+            finish_rotation_anyway(self.owner)
             self.read_keys = self.read_keys[::-1]
             self.is_rotating = False
             if not self.is_retired:  # The open fleet learns of it in a catch-up, which can outlast `settle`.

@@ -10,6 +10,7 @@ import sys
 import termios
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
+from datetime import date, timedelta
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, Self, TypeVar
@@ -25,10 +26,12 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import Status, encode_status, hash_schema, parse_status
 from tars_settings.testing.broker import InMemoryBroker
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import clock_on
 from tests.support.waiting import wait_until
 
 S = TypeVar("S", bound=Settings)
 TOPICS = Topics("system/config")
+TODAY = date.today()
 
 
 class Audio(BaseModel):
@@ -133,6 +136,18 @@ class Person:
         return result
 
 
+def finish_rotation_anyway(person: Person) -> dict[str, str]:
+    """Finish a rotation as a person who agrees to cut off the workers without the new key. Return the variables."""
+    with patch.multiple("tars_settings.cli.commands.keys", is_interactive=lambda: True, confirm=lambda _: True):
+        return dict(person.read("keys", "rotate", "read", "--finish")["environment"])
+
+
+def read_before_today(person: Person) -> None:
+    """Let a host receive all values yesterday, so that `keys revoke --since` with `TODAY` keeps them."""
+    with clock_on(TODAY - timedelta(days=1)):
+        person.type("history")
+
+
 class Workers:
     """Workers of a fleet in this process. Each behaves as if it ran on a computer of its own."""
 
@@ -146,6 +161,10 @@ class Workers:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stop all workers."""
         self._stack.close()
 
     def environment(self, name: str) -> dict[str, str]:

@@ -9,7 +9,7 @@ from tars_settings.protocol.gossip import repair
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.status import Status
 from tests.cli.advice.scene import OPEN_ACL, SERVICE, Scene, row
-from tests.support.command_line import TOPICS, Person, invent_worker
+from tests.support.command_line import TOPICS, Person, finish_rotation_anyway, invent_worker
 from tests.support.operators import publish_deltas
 from tests.support.runtimes import SkewedClock
 from tests.support.short_silence import short_silence
@@ -39,7 +39,7 @@ class TimerClock:
 
 def _rotate_fleet_key(scene: Scene) -> dict[str, str]:
     scene.ann.type("keys", "rotate", "read")
-    return dict(scene.ann.read("keys", "rotate", "read", "--finish")["environment"])
+    return finish_rotation_anyway(scene.ann)
 
 
 @row("reported", "your fleet key was rotated", "set TARS_SETTINGS_FLEET_KEY to the new one")

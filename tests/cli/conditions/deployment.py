@@ -17,7 +17,7 @@ from tars_settings.fleet.admin import create
 from tests.cli.conditions.proxy import PUBLISH, SUBSCRIBE, Link, open_proxy
 from tests.docs.reader import DOCS, read_blocks
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import Person, Workers, read_status
+from tests.support.command_line import TOPICS, Person, Workers, read_status
 from tests.support.waiting import wait_until
 
 BROKER, FLEET_KEY = "TARS_SETTINGS_BROKER", "TARS_SETTINGS_FLEET_KEY"
@@ -145,6 +145,17 @@ class Deployment:
         for service, model in ("stt-worker", Stt), ("tts", Tts):
             self._run_briefly(service, create_model("Old", __base__=model, removed=(int, 0)))
             self._run_briefly(service, model)
+
+    def lose_a_worker(self) -> None:
+        """Let the broker lose the status of a stopped worker that Ann's host has seen."""
+        self._run_briefly("stt-worker", Stt)
+        self.ann.type("list")
+        self.broker.publish(TOPICS.status("stt-worker", "attic"), b"")
+
+    def start_a_worker_with_the_old_key(self) -> None:
+        """Start a worker that the rotation in progress has missed."""
+        variables = self.variables | {FLEET_KEY: self.variables[FLEET_KEY].partition(",")[0]}
+        self._stack.enter_context(Workers(variables, self.broker, self._directory)).join("attic", Stt)
 
     def read_values(self) -> dict[str, dict[str, Any]]:
         """Return what the workers hold, once they have handled everything that the broker has received."""

@@ -50,6 +50,17 @@ def add_operator(deployment: Deployment, person: Person, line: str) -> Result:
     return type_line(deployment, person, f"{line} {cy.read('keys', 'new')['public_key']}")
 
 
+def after_losing_a_worker(deployment: Deployment, person: Person, line: str) -> Result:
+    deployment.lose_a_worker()
+    keys = {writer["name"]: writer["key"] for writer in deployment.ann.read("keys", "list")}
+    return type_line(deployment, person, line.replace("CI_KEY", keys["ci"]))
+
+
+def beside_an_old_key(deployment: Deployment, person: Person, line: str) -> Result:
+    deployment.start_a_worker_with_the_old_key()
+    return type_line(deployment, person, line)
+
+
 def watch_push(deployment: Deployment, person: Person, line: str) -> Result:
     """Return what `watch` prints first, and what it prints of a push by Ann."""
     with _start(person, f"{line} --json") as process:

@@ -61,6 +61,7 @@ NO_WRITER_KEY = "TARS_SETTINGS_WRITER_KEY is not set: you can read, but not push
 NEEDS_WRITER_KEY = dict.fromkeys(WITHOUT_WRITER_KEY, Refusal(3, NO_WRITER_KEY))
 NEEDS_ROOT_KEY = dict.fromkeys(WITHOUT_ROOT_KEY, Refusal(3, "this needs the root key"))
 NEEDS_FLEET_WIDE_KEY = dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "this needs the fleet-wide key"))
+CHANGES_CI = NEEDS_ROOT_KEY | {Condition.CI: Refusal(1, "this is your own key")}
 CANNOT_READ_TTS = dict.fromkeys(WITH_SERVICE_KEY, Refusal(1, "not readable with this fleet key"))
 
 SHOWS_DEFAULT = Difference(adds=("value: 1", "This shows the default instead"), omits=("value: 9",), exit_code=5)
@@ -158,6 +159,15 @@ ROWS = [
     Row("keys new"),
     Row("keys add cy", NEEDS_ROOT_KEY, run=runners.add_operator, operators=OPERATORS | {"cy": ["*"]}),
     Row("keys remove ben", NEEDS_FLEET_WIDE_KEY | NEEDS_ROOT_KEY, operators=WITHOUT_BEN),
+    Row("keys remove ci", CHANGES_CI, exit_code=1, run=runners.after_losing_a_worker),
+    Row("keys add ci CI_KEY stt-worker.rate", CHANGES_CI, exit_code=1, run=runners.after_losing_a_worker),
+    Row(
+        "keys revoke ci",
+        CHANGES_CI,
+        run=runners.after_losing_a_worker,
+        operators={name: grants for name, grants in OPERATORS.items() if name != "ci"},
+    ),
+    Row("keys revoke ben --since 2999-01-01", exit_code=1),
     Row(
         "keys revoke ben",
         NEEDS_ROOT_KEY
@@ -177,6 +187,14 @@ ROWS = [
         # Only the host that has begun a rotation can finish it.
         dict.fromkeys(WITHOUT_ROOT_KEY, Refusal(1, "there is no new key yet"))
         | {Condition.SERVICE_KEY: Refusal(3, "this needs the fleet-wide key")},
+        is_rotating=True,
+    ),
+    Row(
+        "keys rotate --finish read",  # The same command, which a worker without the new key prevents.
+        dict.fromkeys(WITHOUT_ROOT_KEY, Refusal(1, "there is no new key yet"))
+        | {Condition.SERVICE_KEY: Refusal(3, "this needs the fleet-wide key")},
+        exit_code=1,
+        run=runners.beside_an_old_key,
         is_rotating=True,
     ),
 ]

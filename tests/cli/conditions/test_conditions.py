@@ -24,6 +24,7 @@ SAMPLE = {
     ("push _all language=la", Condition.SERVICE_KEY),
     ("export fleet.jsonl", Condition.RESTRICTED_WORKER),
     ("keys remove ben", Condition.SERVICE_KEY),
+    ("keys remove ci", Condition.SERVICE_KEY),
 }
 """The cases that run without `--release`."""
 

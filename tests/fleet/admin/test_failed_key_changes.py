@@ -79,20 +79,18 @@ def test_a_repeated_revocation_keeps_the_same_values_and_names_none(fleet, ann):
 
 
 def test_a_corrected_date_names_the_value_that_is_already_kept(fleet, ann):
-    interrupt_before_the_key_goes(ann, *REVOKE_IN_FUTURE)
+    ann.type("history")
+    next_day = DAY_OF_THEFT + timedelta(1)
+    with clock_on(next_day):
+        interrupt_before_the_key_goes(ann, "keys", "revoke", "ops-1", "--since", next_day)
     assert "Check rate in app" in ann.type(*REVOKE)
     assert read_fleet(fleet) == (["ops-2"], 666)
 
 
-def test_a_future_date_warns_a_script(fleet, ann):
-    assert "in the future" in ann.run(*REVOKE_IN_FUTURE).stderr
-    assert read_fleet(fleet) == (["ops-2"], 666)
-
-
-@pytest.mark.parametrize(("answer", "operators"), [("n", ["ops-1", "ops-2"]), ("y", ["ops-2"])])
-def test_a_future_date_asks_in_a_terminal(fleet, ann, answer, operators):
-    ann.type_on_terminal(*REVOKE_IN_FUTURE, answers={"Keep them all?": answer})
-    assert read_fleet(fleet) == (operators, 666)
+def test_a_future_date_changes_nothing(fleet, ann, broker):
+    messages = broker.retained()
+    assert "is in the future" in ann.type(*REVOKE_IN_FUTURE, exit_code=1)
+    assert broker.retained() == messages
 
 
 @pytest.mark.parametrize("has_seen_theft", [False, True])
@@ -159,7 +157,10 @@ def test_a_rollback_after_a_revocation_is_right_or_refused(fleet):
     push_rates(fleet, 100)
     early = ann.read("push", "app", "burst=2", "--force")["epoch"]
     recent = push_rates(fleet, *range(15))[-2]
-    ann.type(*REVOKE_IN_FUTURE)
+    ann.type("history")
+    next_day = date.today() + timedelta(1)
+    with clock_on(next_day):
+        ann.type("keys", "revoke", "ops-1", "--since", next_day)
     ann.type("rollback", "app", "--to", early, exit_code=1)
     ann.type("rollback", "app", "--to", recent)
     assert read_fleet(fleet) == (["ops-2"], 13)

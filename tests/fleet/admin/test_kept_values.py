@@ -8,7 +8,7 @@ import pytest
 from tars_settings import Signer
 from tests.connection.sites import open_fleet
 from tests.growth.fleets import GatewaySettings, LargeFleet
-from tests.support.command_line import TOPICS, Workers
+from tests.support.command_line import TODAY, TOPICS, Workers, read_before_today
 from tests.support.cut_links import CutLink
 from tests.support.servers import serve
 from tests.support.waiting import wait_until
@@ -55,6 +55,8 @@ class Trial:
         assert self._live.wait_until_ready(30)
 
     def prepare_command(self):
+        if self._change == "revoke":
+            read_before_today(self.owner("ann"))
         if self._change == "import":
             self.owner("backup-host").type("export", self._directory / "backup")
             self._broker.restart(empty=True)
@@ -62,7 +64,7 @@ class Trial:
             wait_until(lambda: self._broker.retained(TOPICS.trust))
         leaver = Signer.parse(self._fleet.operator("leaver").fleet["TARS_SETTINGS_WRITER_KEY"])
         return {
-            "revoke": ["keys", "revoke", "ops-1", "--since", "9999-01-01"],
+            "revoke": ["keys", "revoke", "ops-1", "--since", str(TODAY)],
             "remove": ["keys", "remove", "ops-1"],
             "narrow": ["keys", "add", "ops-1", leaver.public_key, "_all"],
             "rotate-read": ["keys", "rotate", "read", "--finish"],

@@ -153,7 +153,7 @@ def test_a_writer_stays_if_the_broker_does_not_store_its_values_again(
     assert list(grants(owner)) == ["test", "bob"]
 
 
-def test_a_removal_warns_about_workers_whose_status_the_broker_has_lost(owner: InMemoryFleet) -> None:
+def test_a_revocation_warns_about_workers_whose_status_the_broker_has_lost(owner: InMemoryFleet) -> None:
     for process in ("cellar", "hall"):
         report(owner, process, Status("offline"))
     owner.keys.add("bob", new_signer().public_key)
@@ -162,7 +162,7 @@ def test_a_removal_warns_about_workers_whose_status_the_broker_has_lost(owner: I
         owner.broker.publish(Publish(TOPICS.status("api", "cellar"), b""))
         owner.settle()
         assert operator.keys.missing_workers() == ["api@cellar"]
-        operator.keys.remove("bob")
+        operator.keys.revoke("bob")
         (problem,) = operator.problems
         assert problem.startswith("values of bob that only api@cellar had received")
 
@@ -283,7 +283,10 @@ def test_a_second_rotation_waits_for_the_workers_that_lack_the_key_of_the_first(
     transitional = owner.keys.rotate_read()
     report(owner, "attic", Status("offline", read_keys=tuple(transitional.read_key_ids)))
     assert [worker.name for worker in owner.keys.workers_without_next_key()] == ["api@cellar"]
-    with Fleet(replace(owner.config, fleet_key=transitional)) as operator:
+    with (
+        Fleet(replace(owner.config, fleet_key=transitional)) as operator,
+        keys.disregarding(operator.keys, ["api@cellar"]),
+    ):
         final = operator.keys.finish_read_rotation()
     with Fleet(replace(owner.config, fleet_key=final)) as operator:
         with pytest.raises(PushError, match="and api@cellar cannot read new pushes"):

@@ -1,5 +1,6 @@
 """The variables and key files of a new fleet, of its operator and of its workers."""
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -37,6 +38,7 @@ def test_a_new_fleet_is_usable_from_its_files_and_is_never_overwritten(
     with Fleet() as fleet:
         assert [(writer.name, writer.grants) for writer in fleet.keys.writers] == [("ann", ("*",))]
 
+    root_key = (state_dir / "root.key").read_text()
     (state_dir / "root.key").unlink()
     with pytest.raises(ConfigurationError, match="this host already has a fleet"):
         create_fleet(broker.url)
@@ -52,7 +54,13 @@ def test_a_new_fleet_is_usable_from_its_files_and_is_never_overwritten(
     with pytest.raises(ConfigurationError, match="this host already has a fleet"):
         create_fleet(broker.url)
 
-    (other_dir / "new").mkdir(0o700)  # An earlier attempt was killed between its two files.
+    (other_dir / "root.key").write_text(str(Signer(b"r" * 32)))
+    (other_dir / "new").mkdir(0o700)
+    shutil.copy(state_dir / "operator.env", other_dir / "new")  # A killed attempt does not own a restored root key.
+    with pytest.raises(ConfigurationError, match="this host already has a fleet"):
+        create_fleet(broker.url)
+
+    (other_dir / "root.key").write_text(root_key)  # An earlier attempt was killed between its two files.
     environment = create_fleet(broker.url, "mqtt://workers.invalid").environment
     assert environment["TARS_SETTINGS_BROKER"] == "mqtt://workers.invalid"
     assert environment["TARS_SETTINGS_PREFIX"] == FleetConfig.from_env().prefix == "other/config"
@@ -65,6 +73,32 @@ def test_workers_do_not_get_the_credentials_of_the_operator(tars_fleet: InMemory
         "TARS_SETTINGS_FLEET_KEY": str(tars_fleet.config.fleet_key),
         "TARS_SETTINGS_PREFIX": "site/config",
     }
+
+
+@pytest.mark.parametrize("url", ["ws://ann:12/sesame@broker.invalid/mqtt", "mqtt://ann:ab/sesame@broker.invalid"])
+def test_a_password_with_a_slash_reaches_no_worker(tars_fleet: InMemoryFleet, url: str) -> None:
+    closed = Fleet(replace(tars_fleet.config, broker=url))
+    with pytest.raises(ConfigurationError, match="%2F") as error:
+        closed.worker_environment("_all")
+    assert "sesame" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("directory_mode", "file_mode", "is_refused"), [(0o755, 0o644, True), (0o700, 0o644, False), (0o755, 0o600, False)]
+)
+def test_saved_keys_that_other_users_can_read_are_refused(
+    state_dir: Path, directory_mode: int, file_mode: int, is_refused: bool
+) -> None:
+    state_dir.mkdir()
+    state_dir.chmod(directory_mode)
+    file = state_dir / "operator.env"
+    file.write_text("TARS_SETTINGS_PREFIX=saved\n")
+    file.chmod(file_mode)
+    if is_refused:
+        with pytest.raises(ConfigurationError, match="chmod 600"):
+            FleetConfig.from_env()
+    else:
+        assert FleetConfig.from_env().prefix == "saved"
 
 
 def test_the_key_for_one_service_reads_no_other(tars_fleet: InMemoryFleet) -> None:

@@ -15,6 +15,7 @@ from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.writing.compaction import COMPLETE_DELTAS
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, colleague, owned_fleet
+from tests.support.clocks import clock_on
 from tests.support.command_line import Person
 from tests.support.operators import publish_deltas
 
@@ -93,7 +94,10 @@ def test_a_revocation_that_keeps_values_leaves_the_old_values_true(
 ) -> None:
     with colleague(owner, "bob") as bob:
         held = push_until_compacted(owner, bob, worker)
-    owner.keys.revoke("bob", since=date.today() + timedelta(days=1))
+    owner.keys.find_lost("bob", date.today())  # This saves the journals, with today as their day of arrival.
+    next_day = date.today() + timedelta(days=1)
+    with clock_on(next_day):
+        owner.keys.revoke("bob", since=next_day)
     owner.settle()
     assert worker.current.burst == 20
     shown = read_history(own_host(owner))

@@ -14,7 +14,7 @@ from tars_settings.protocol.gossip import repair
 from tests.connection.sites import open_fleet
 from tests.growth.fleets import BROKER_OPTIONS, LargeFleet
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import TOPICS
+from tests.support.command_line import TODAY, TOPICS, read_before_today
 from tests.support.counting_proxy import count_traffic
 from tests.support.cut_links import CutLink
 from tests.support.large_reads import invent_workers
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.usefixtures("short_waits")
 
 GATEWAYS = 98
 SITES = {f"gateway@g{number:05}": f"site-{number}" for number in range(GATEWAYS)}
-REVOKE = ["keys", "revoke", "ops-1", "--since", "9999-01-01"]
+REVOKE = ["keys", "revoke", "ops-1", "--since", str(TODAY)]
 
 
 @pytest.fixture
@@ -45,6 +45,7 @@ def command(request, fleet, broker, tmp_path):
     if request.param == "remove":
         return ["keys", "remove", "ops-1"]
     if request.param == "revoke":
+        read_before_today(fleet.owner("ann"))
         return REVOKE
     fleet.owner("backup-host").type("export", tmp_path / "backup")
     broker.restart(empty=True)
@@ -85,6 +86,7 @@ def test_the_values_that_a_person_keeps_are_one_batch(fleet, broker, monkeypatch
 
 
 def test_ctrl_c_says_that_the_key_is_gone_and_loses_no_value(fleet):
+    read_before_today(fleet.owner("ann"))
     with patch("tars_settings.fleet.admin.kept_values.reserve_revisions", side_effect=KeyboardInterrupt):
         output = fleet.owner("ann").type(*REVOKE, exit_code=130)
     assert "ops-1 is revoked" in output
@@ -130,6 +132,7 @@ def test_a_hung_broker_fails_a_batch_that_has_shown_its_progress(fleet, broker, 
 
 def test_values_that_cannot_be_signed_do_not_prevent_a_revocation(fleet):
     owner = fleet.owner("ann")
+    read_before_today(owner)
     del owner.environment["TARS_SETTINGS_WRITER_KEY"]
     result = owner.run(*REVOKE)
     assert result.exit_code

@@ -9,6 +9,7 @@ import pytest
 from starlette.testclient import TestClient
 
 from tars_settings import Fleet, FleetKey
+from tars_settings.fleet.admin import disregarding
 from tars_settings.testing import InMemoryFleet
 from tars_settings.testing.clock import FakeClock
 from tars_settings.ui import create_app
@@ -30,7 +31,8 @@ def statuses(client: TestClient, paths: list[str]) -> set[int]:
 
 def finish_rotation(owner: InMemoryFleet, transitional: FleetKey) -> None:
     """Finish a rotation of the fleet key, and push with the new key."""
-    with Fleet(replace(owner.config, fleet_key=transitional)) as operator:
+    workers = [worker.name for worker in owner.workers()]
+    with Fleet(replace(owner.config, fleet_key=transitional)) as operator, disregarding(operator.keys, workers):
         final = operator.keys.finish_read_rotation()
     with Fleet(replace(owner.config, fleet_key=final)) as operator:
         operator.push("tts-worker", {"volume": 20}, force=True)
