@@ -39,6 +39,9 @@ class Trial:
         self._numbers = count(10)
         self._new_key = {}
         if change == "rotate-read":
+            # The invented workers would never report the new key.
+            with open_fleet(self.owner("ann")) as operator:
+                operator.forget(operator.workers())
             self._new_key = self.owner("ann").read("keys", "rotate", "read")["environment"]
         self.workers = Workers(self._fleet.operator("worker").fleet | self._new_key, broker, directory)
 
