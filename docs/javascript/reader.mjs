@@ -1,4 +1,5 @@
 // Print the settings that a worker computes from the messages in a file: node reader.mjs ../../tests/vectors/scopes.json
+// With marks.json, it prints the workers that have vanished.
 // This is protocol.rst as a program. It needs the key of a whole fleet, and it does not follow changes of the root key.
 // `follow.mjs` uses it to follow a live fleet.
 import { isUtf8 } from 'node:buffer'
@@ -194,8 +195,23 @@ export function computeSettings(fleet, messages, knownAt) {
   return scopesOf(fleet).map(scope => settingsOf(scope, messages, knownAt)).reduce(overlay)
 }
 
+// Return the recorded workers whose status the broker has lost, and that nobody has forgotten (H12).
+export function findVanished(fleet, recorded, messages) {
+  fleetKey = Buffer.from(fleet.fleet_key.replace('_all:', ''), 'base64url')
+  prefix = fleet.prefix
+  function read(service, name) {
+    const topic = `${prefix}/${service}/_status/${name}`
+    try { return decrypt(topic, Buffer.from(messages[topic], 'base64')) } catch { return '' }
+  }
+  return recorded.workers.filter(worker => {
+    const [service, name] = worker.split('@'), mark = read(service, '_forgotten')
+    return !read(service, name) && (!mark || mark === recorded.marks[service])
+  })
+}
+
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const fleet = JSON.parse(readFileSync(process.argv[2]))
-  for (const { name, messages, known_at = fleet.now } of fleet.cases)
-    console.log(JSON.stringify({ name, settings: computeSettings(fleet, messages, known_at) }))
+  for (const { name, messages, recorded, known_at = fleet.now } of fleet.cases)
+    if (recorded) console.log(JSON.stringify({ name, vanished: findVanished(fleet, recorded, messages) }))
+    else console.log(JSON.stringify({ name, settings: computeSettings(fleet, messages, known_at) }))
 }

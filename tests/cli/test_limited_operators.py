@@ -71,7 +71,8 @@ def test_doctor_names_a_hung_worker_of_any_service_to_an_unrestricted_login(
 ) -> None:
     set_runtime(broker.url, query_timeout_s=0.05, preflight_timeout_s=0.05)
     invent_worker(ann.fleet, broker, "kitchen", Status("ready", answers=True))
-    assert "no response from stt-worker@kitchen" in add_operator(ann, "ben", "tts-worker").type("doctor")
+    ben = add_operator(ann, "ben", "tts-worker")
+    assert "no response from stt-worker@kitchen" in ben.type("doctor", exit_code=3)
 
 
 def test_forgetting_the_workers_of_one_service_keeps_the_schemas_of_others(

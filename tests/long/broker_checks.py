@@ -121,6 +121,12 @@ class PushChecks:
         wait_until(lambda: (kitchen.current.vad_threshold, hall.current.vad_threshold) == (0.6, 0.7))
         assert computers.start_worker("cellar").current.vad_threshold == 0.6
 
+    def test_status_raises_no_alarm_in_a_healthy_fleet(self, computers: Computers, tmp_path: Path) -> None:
+        computers.start_worker("kitchen")
+        for _ in range(2):
+            result = Person("operator", tmp_path).run("status", "--json")
+            assert (result.exit_code, result.stderr) == (0, "")
+
     def test_a_temporary_value_ends(self, computers: Computers) -> None:
         values: list[float] = []
         computers.start_worker("kitchen").on_change(lambda change: values.append(change.new.vad_threshold))
@@ -153,6 +159,20 @@ class WildcardChecks:
             assert fleet.services() == ["stt-worker"]
             result = fleet.push("stt-worker", {"vad_threshold": 7}, force=True)
         assert [refusal.worker for refusal in result.refused] == ["stt-worker@hall", "stt-worker@kitchen"]
+
+    def test_status_lists_a_worker_until_it_is_forgotten(self, computers: Computers, tmp_path: Path) -> None:
+        computers.start_worker("kitchen")
+        attic = computers.start_worker("attic")
+        owner, monitor = Person("operator", tmp_path), Person("monitor", tmp_path)
+
+        def read_health() -> list[bool]:
+            return [worker["is_ok"] for worker in monitor.read("status")["workers"]]
+
+        wait_until(lambda: read_health() == [True, True])
+        attic.close()
+        wait_until(lambda: [it["is_ok"] for it in owner.read("status")["workers"]] == [False, True])
+        assert owner.read("status", "--forget")["forgotten"] == ["stt-worker@attic"]
+        wait_until(lambda: read_health() == [True])
 
     def test_pods_share_a_scope_and_leave_only_a_placeholder(self, computers: Computers) -> None:
         with patch.dict(os.environ, TARS_SETTINGS_DEPLOYMENT="web"):

@@ -56,13 +56,16 @@ class Broker(NamedTuple):
 
 @contextmanager
 def mosquitto() -> Iterator[Broker]:
-    with Mosquitto(options=["max_queued_messages 100000"]) as broker:
+    with Mosquitto(options=["max_queued_messages 100000"], tells_uptime=True) as broker:
         yield Broker(broker.url, lambda: broker.restart(empty=True))
 
 
 @contextmanager
 def old_mosquitto() -> Iterator[Broker]:
-    with Mosquitto(options=["max_queued_messages 100000"]) as broker, refuse_mqtt_5(broker.port) as port:
+    with (
+        Mosquitto(options=["max_queued_messages 100000"], tells_uptime=True) as broker,
+        refuse_mqtt_5(broker.port) as port,
+    ):
         yield Broker(f"mqtt://127.0.0.1:{port}", lambda: broker.restart(empty=True))
 
 

@@ -38,7 +38,8 @@ class Mosquitto:
 
     *scheme* is the transport of `url`. With a *password* the broker accepts only the user `worker`, and `url` contains
     both. *acl* is the text of an ACL file, such as "topic read #". *options* are more lines of the configuration file:
-    for the tested listener, or for the whole broker.
+    for the tested listener, or for the whole broker. Without *tells_uptime*, commands call no roll. A test's broker has
+    only just started, so they would query every worker.
     """
 
     def __init__(
@@ -49,12 +50,13 @@ class Mosquitto:
         acl: str = "",
         certificate: Certificate | None = None,
         options: Sequence[str] = (),
+        tells_uptime: bool = False,
     ) -> None:
         self._program = find_program("mosquitto")  # First, so that a skipped test leaves no directory.
         self._scheme = scheme
         self._password = password
         self._acl = acl
-        self._options = options
+        self._options = [*options] if tells_uptime else ["sys_interval 0", *options]
         self._files = tempfile.TemporaryDirectory(prefix="mosquitto-")
         self.directory = Path(self._files.name)
         self.port = free_port()

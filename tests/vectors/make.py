@@ -392,6 +392,33 @@ def next_epochs() -> Json:
     return {"cases": cases}
 
 
+def forget_marks() -> Json:
+    old, new, attic = "0123456789abcdef", "fedcba9876543210", ["stt-worker@attic"]
+    mark, status = f"{PREFIX}/stt-worker/_status/_forgotten", f"{PREFIX}/stt-worker/_status/attic"
+    other_mark = f"{PREFIX}/tts-worker/_status/_forgotten"
+    known = {"stt-worker": old}
+    cases: list[tuple[str, dict[str, str], dict[str, str], list[str]]] = [
+        ("the worker has a status", {}, {status: message(status, ['{"state":"offline"}'])}, []),
+        ("there has never been a mark", {}, {}, attic),
+        ("the mark is unchanged", known, {mark: message(mark, [old])}, attic),
+        ("the mark was lost too", known, {}, attic),
+        ("the first mark has appeared", {}, {mark: message(mark, [new])}, []),
+        ("the mark has changed", known, {mark: message(mark, [new])}, []),
+        ("the mark has other content than hex digits", known, {mark: message(mark, ["{}"])}, []),
+        ("the mark has no content", known, {mark: message(mark, [""])}, attic),
+        ("another service has a new mark", known, {other_mark: message(other_mark, [new])}, attic),
+        ("the mark was copied from another topic", known, {mark: message(status, [new])}, attic),
+    ]
+    return {
+        "fleet_key": str(FLEET_KEY),
+        "prefix": PREFIX,
+        "cases": [
+            {"name": name, "recorded": {"workers": attic, "marks": marks}, "messages": retained, "vanished": vanished}
+            for name, marks, retained, vanished in cases
+        ],
+    }
+
+
 def messages_of(topic: str, lines: list[str]) -> str | list[str]:
     """Return the payload with these lines, or one for each of them if the content were too large."""
     fits = sum(map(len, lines)) < 1_000_000
@@ -422,6 +449,7 @@ def make() -> dict[str, str]:
         "scopes": whole_scopes(),
         "epochs": next_epochs(),
         "compaction": compactions(),
+        "marks": forget_marks(),
         "since": {"epochs": since.epochs(), "revisions": since.revisions()},
         "work": {"responses": work.responses(), "stages": work.stages()},
     }

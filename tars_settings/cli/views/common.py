@@ -13,7 +13,7 @@ from tars_settings.fleet.admin import Replacement
 from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.history import PastPush, for_all_at
 from tars_settings.fleet.push import WorkerKey
-from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value, format_worker
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, format_value, format_worker
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import is_canary
@@ -228,3 +228,12 @@ def format_temporary_values(snapshot: FleetSnapshot, values: Sequence[Mapping[st
 def format_callbacks(calls: Sequence[WorkerKey]) -> str:
     """Return the first callback with its worker, and the number of the others."""
     return list_names([f"{call.message} on {call.worker}" for call in calls], 1)
+
+
+def describe_unchecked_workers(workers: Sequence[Worker]) -> str:
+    """Return the warning about workers that may have died with the broker, and that a roll call could not query."""
+    names = list_names(sorted(worker.name for worker in workers), 3)
+    return (
+        f"{names} may have stopped: no report since the broker started, and no query was possible. "
+        "A query needs a writer key, a login that may send it, and a worker that accepts queries"
+    )

@@ -1,11 +1,13 @@
-"""Choosing the workers that `status --forget` removes.
+"""Choosing the workers that `status --forget` removes, and telling other operators.
 
-A worker that dies together with its broker looks online until its status is stale. Before that, the worker is removed
-only if it has missed a push and also responds to none of several queries. If a running worker is removed by mistake, it
-publishes its status again (H9).
+A dead worker can still look online, if no roll call has found it. Such a worker is removed only if it has missed a push
+and also responds to none of several queries. If a running worker is removed by mistake, it publishes its status again
+(H9).
 """
 
+from collections.abc import Iterable
 from enum import Enum, auto
+from secrets import token_hex
 
 from tars_settings.fleet.observer.observer import Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S
@@ -49,6 +51,18 @@ def judge_workers(observer: Observer, signer: Signer | None, scope: str) -> dict
         if worker is not None:
             verdicts[worker] = _judge(suspect, worker, probes.get(worker.name, Verdict.UNKNOWN))
     return verdicts
+
+
+def replace_marks(observer: Observer, services: Iterable[str]) -> None:
+    """Tell other hosts that the missing workers of these services are forgotten, and not lost (H12). Blocks."""
+    store, client = observer.store, observer.client
+    marks = {}
+    for service in services:
+        topic = store.topics.forget_mark(service)
+        marks[topic] = store.cipher.encrypt(topic, token_hex(8).encode())
+    if marks:
+        with client.publishing(marks):
+            client.wait_for_acknowledgements(TIMEOUT_S)
 
 
 def _probe(observer: Observer, signer: Signer, suspects: list[Worker]) -> dict[str, Verdict]:

@@ -9,6 +9,7 @@ from typing import Any
 from unittest.mock import patch
 
 from dotenv import dotenv_values
+from msgspec import structs
 from pydantic import create_model, field_validator
 
 from tars_settings import Settings
@@ -17,7 +18,7 @@ from tars_settings.fleet.admin import create
 from tests.cli.conditions.proxy import PUBLISH, SUBSCRIBE, Link, open_proxy
 from tests.docs.reader import DOCS, read_blocks
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import Person, Workers, read_status
+from tests.support.command_line import Person, Workers, invent_worker, read_status
 from tests.support.waiting import wait_until
 
 BROKER, FLEET_KEY = "TARS_SETTINGS_BROKER", "TARS_SETTINGS_FLEET_KEY"
@@ -40,6 +41,7 @@ class Condition(Enum):
     SERVICE_KEY = "ann, with the fleet key of stt-worker in her shell"
     CI = "the login ci, with a writer key for stt-worker"
     GUEST = "the login guest, without a writer key"
+    METRICS = "the login metrics, with a writer key that may change nothing"
     WORKER = "the login worker, without a writer key"
     RESTRICTED_WORKER = "the worker login that is limited to stt-worker, with that service's fleet key"
     SLOW = "ann, behind a round trip of 0.4 seconds"
@@ -50,6 +52,7 @@ class Condition(Enum):
 LOGINS = {
     Condition.CI: "ci",
     Condition.GUEST: "guest",
+    Condition.METRICS: "metrics",
     Condition.WORKER: "worker",
     Condition.RESTRICTED_WORKER: "restricted-worker",
 }
@@ -98,6 +101,12 @@ def read_acl() -> str:
     return main + alternative.replace("user worker", "user restricted-worker")
 
 
+def read_metrics_grants() -> list[str]:
+    """Return the grants that the manual gives to the job that writes metrics."""
+    (command,) = (it.text for it in read_blocks(DOCS / "run/monitoring.rst") if "keys add metrics" in it.text)
+    return command.partition("PUBLIC_KEY")[2].split()
+
+
 class Deployment:
     """One worker of each service, and the operators Ann, Ben and CI."""
 
@@ -119,13 +128,15 @@ class Deployment:
             "stt-worker": workers.join("kitchen", Stt, STT_BEAM="9", TARS_SETTINGS_GROUPS="canary"),
             "tts": workers.join("hall", Tts, TTS_SPEED="9"),
         }
-        self._add_operator("ci", login="ci")
-        ben = self._add_operator("ben", login="ann")
+        self._add_operator("ci", login="ci", grants=OPERATORS["ci"])
+        ben = self._add_operator("ben", login="ann", grants=OPERATORS["ben"])
         ben.type("push", "stt-worker", "rate=2")
         ben.type("push", "tts", "voice=bob")
 
     def person(self, condition: Condition) -> Person:
         """Return the person who types commands under a condition."""
+        if condition is Condition.METRICS:
+            return self._add_operator("metrics", login="metrics", grants=read_metrics_grants())
         variables = {}
         if condition in (Condition.SERVICE_KEY, Condition.RESTRICTED_WORKER):
             variables[FLEET_KEY] = self.ann.read("keys", "worker", "stt-worker")["environment"][FLEET_KEY]
@@ -146,6 +157,11 @@ class Deployment:
             self._run_briefly(service, create_model("Old", __base__=model, removed=(int, 0)))
             self._run_briefly(service, model)
 
+    def add_dead_worker(self) -> None:
+        """Leave the status of a worker that was ready a minute before the broker started."""
+        status = read_status(self.variables, self.broker, "stt-worker", "kitchen")
+        invent_worker(self.variables, self.broker, "attic", structs.replace(status, at=status.at - 60, run="dead"))
+
     def read_values(self) -> dict[str, dict[str, Any]]:
         """Return what the workers hold, once they have handled everything that the broker has received."""
         self.ann.type("push", "_all", "marker=true")
@@ -153,8 +169,9 @@ class Deployment:
         return {service: live.current.model_dump(exclude={"marker"}) for service, live in self._workers.items()}
 
     def read_operators(self) -> dict[str, list[str]]:
-        """Return the grants of each operator."""
-        return {writer["name"]: writer["grants"] for writer in self.ann.read("keys", "list")}
+        """Return the grants of each operator, except the metrics job, which only one condition adds."""
+        writers = self.ann.read("keys", "list")
+        return {writer["name"]: writer["grants"] for writer in writers if writer["name"] != "metrics"}
 
     def has_fleet_wide_key(self) -> bool:
         """Return whether Ann's host still stores the key that reads every service."""
@@ -165,9 +182,9 @@ class Deployment:
             workers.join("attic", model)
         wait_until(lambda: read_status(self.variables, self.broker, service, "attic").state == "offline")
 
-    def _add_operator(self, name: str, *, login: str) -> Person:
+    def _add_operator(self, name: str, *, login: str, grants: list[str]) -> Person:
         person = Person(name, self._directory, self.variables | {BROKER: self._url(login)})
-        self.ann.type("keys", "add", name, person.read("keys", "new")["public_key"], *OPERATORS[name])
+        self.ann.type("keys", "add", name, person.read("keys", "new")["public_key"], *grants)
         return person
 
     def _url(self, login: str, port: int = 0, runtime: Runtime = PATIENT) -> str:
@@ -178,10 +195,10 @@ class Deployment:
 
 
 @contextmanager
-def deploy(directory: Path, *, is_rotating: bool = False) -> Iterator[Deployment]:
+def deploy(directory: Path, *, is_rotating: bool = False, tells_uptime: bool = False) -> Iterator[Deployment]:
     """Yield a new fleet on a broker of its own, with *directory* as the working directory."""
     directory.mkdir()
-    with Mosquitto(acl=read_acl()) as broker, chdir(directory), ExitStack() as stack:
+    with Mosquitto(acl=read_acl(), tells_uptime=tells_uptime) as broker, chdir(directory), ExitStack() as stack:
         deployment = Deployment(broker, directory, stack)
         deployment.create_fleet(is_rotating=is_rotating)
         yield deployment

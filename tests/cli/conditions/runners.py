@@ -5,14 +5,17 @@ import shlex
 import signal
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 from subprocess import PIPE, Popen
 from unittest.mock import patch
 from urllib.parse import urlsplit
 
+from tars_settings.connection.runtime import resolve_runtime, use_runtime
+from tars_settings.fleet import roll_call
 from tests.cli.conditions.deployment import BROKER, Deployment
-from tests.support.command_line import Person, Result
+from tests.support.command_line import TOPICS, Person, Result
 
 
 def type_line(deployment: Deployment, person: Person, line: str) -> Result:
@@ -43,6 +46,23 @@ def import_backup(deployment: Deployment, person: Person, line: str) -> Result:
 def forget_worker(deployment: Deployment, person: Person, line: str) -> Result:
     deployment.retire_workers()
     return type_line(deployment, person, line)
+
+
+def after_power_cut(deployment: Deployment, person: Person, line: str) -> Result:
+    deployment.add_dead_worker()
+    url = person.environment[BROKER]
+    with use_runtime(url, replace(resolve_runtime(url), query_timeout_s=3.0, preflight_timeout_s=3.0)):
+        result = type_line(deployment, person, line)
+    deployment.broker.forget(TOPICS.status("stt-worker", "attic"))  # Later pushes would wait for it.
+    return result
+
+
+def after_data_loss(deployment: Deployment, person: Person, line: str) -> Result:
+    deployment.add_dead_worker()
+    person.run("status")
+    deployment.broker.forget(TOPICS.status("stt-worker", "attic"))
+    with patch.object(roll_call, "RECONNECT_WAIT_S", 0.0):
+        return type_line(deployment, person, line)
 
 
 def add_operator(deployment: Deployment, person: Person, line: str) -> Result:

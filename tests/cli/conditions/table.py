@@ -51,6 +51,8 @@ class Row:
     run: Callable[[Deployment, Person, str], Result] = runners.type_line
     is_rotating: bool = False
     """Whether a rotation of the fleet key has begun."""
+    tells_uptime: bool = False
+    """Whether the broker tells that it has only just started."""
 
 
 WITHOUT_WRITER_KEY = (Condition.GUEST, Condition.WORKER, Condition.RESTRICTED_WORKER)
@@ -92,7 +94,15 @@ DOCTOR = {
         adds=("a fleet key for stt-worker", "1 worker known", "read-only access"),
         omits=("a fleet key for _all", "2 workers known", "you are operator"),
     ),
-    Condition.STALLED_WRITE: Difference(adds=('subject: "workers"', "no response from"), is_certain=False),
+}
+
+PARTIAL_VIEW = Difference(adds=("is_partial: true",), omits=("tts@hall", "is_partial: false"))
+NOT_QUERIED = Difference(adds=("stt-worker@attic",), omits=("stt-worker@attic",))
+AFTER_POWER_CUT = {
+    Condition.GUEST: replace(NOT_QUERIED, adds=("stt-worker@attic", "may have stopped")),
+    # The workers' logins may not read the uptime.
+    Condition.WORKER: NOT_QUERIED,
+    Condition.RESTRICTED_WORKER: NOT_QUERIED,
 }
 
 ROWS = [
@@ -108,10 +118,19 @@ ROWS = [
         dict.fromkeys(WITHOUT_ROOT_KEY, SHOWS_DEFAULT) | CANNOT_READ_TTS | {Condition.STALLED_WRITE: QUERY_TIMES_OUT},
     ),
     Row("explain stt-worker rate"),
-    Row("status", dict.fromkeys(WITH_SERVICE_KEY, Difference(omits=("tts@hall",)))),
+    Row("status", dict.fromkeys(WITH_SERVICE_KEY, PARTIAL_VIEW)),
+    Row("status stt-worker", AFTER_POWER_CUT, run=runners.after_power_cut, exit_code=1, tells_uptime=True),
+    Row(
+        "status _all",
+        dict.fromkeys(WITH_SERVICE_KEY, replace(PARTIAL_VIEW, exit_code=1)),
+        run=runners.after_data_loss,
+        exit_code=1,
+    ),
     Row(
         "status stt-worker --forget",
-        {Condition.GUEST: Refusal(1, "the broker still has the status of stt-worker@attic")},
+        dict.fromkeys(
+            (Condition.GUEST, Condition.METRICS), Refusal(1, "the broker still has the status of stt-worker@attic")
+        ),
         run=runners.forget_worker,
     ),
     Row("watch stt-worker", run=runners.watch_push, changes=NEW_RATE),

@@ -19,6 +19,7 @@ SAMPLE = {
     ("get tts@hall speed", Condition.CI),
     ("get stt-worker@kitchen beam", Condition.STALLED_WRITE),
     ("status", Condition.SLOW),
+    ("status _all", Condition.SERVICE_KEY),
     ("status stt-worker --forget", Condition.CI),
     ("push stt-worker rate=3", Condition.GUEST),
     ("push _all language=la", Condition.SERVICE_KEY),
@@ -44,7 +45,7 @@ class Outcome(NamedTuple):
 
 def run(row: Row, condition: Condition, directory: Path) -> Outcome:
     """Run a row's command in a new fleet."""
-    with deploy(directory, is_rotating=row.is_rotating) as deployment:
+    with deploy(directory, is_rotating=row.is_rotating, tells_uptime=row.tells_uptime) as deployment:
         person = deployment.person(condition)
         result = row.run(deployment, person, row.line)
         assert deployment.has_fleet_wide_key()
@@ -84,7 +85,8 @@ def assert_listed(facts: set[str], texts: tuple[str, ...]) -> None:
 def list_cases() -> Iterator[Any]:
     for row in ROWS:
         for condition in Condition:
-            if condition is not Condition.OWNER:
+            is_job_elsewhere = condition is Condition.METRICS and not row.line.startswith("status")
+            if condition is not Condition.OWNER and not is_job_elsewhere:
                 marks = [] if (row.line, condition) in SAMPLE else [pytest.mark.release]
                 yield pytest.param(row, condition, marks=marks, id=f"{row.line}-{condition.name.lower()}")
 

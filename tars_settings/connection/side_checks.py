@@ -1,0 +1,82 @@
+"""Questions to the broker that get a connection of their own.
+
+Some brokers deny a topic by closing the connection, which must not interrupt the client's session.
+"""
+
+import re
+import time
+from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from functools import partial
+from secrets import token_hex
+
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.client import CONNECT_TIMEOUT_S
+from tars_settings.connection.runtime import Runtime
+from tars_settings.connection.transport import Transport
+from tars_settings.errors import BrokerError
+from tars_settings.protocol.events import Disconnected, Event, Received, Subscribed
+
+UPTIME_TOPIC = "$SYS/broker/uptime"
+
+
+def read_uptime_s(servers: Sequence[BrokerAddress], runtime: Runtime) -> int | None:
+    """Return how long ago the last of these servers started, or None if none tells. Blocks.
+
+    The result can be too low by mosquitto's `sys_interval`, which is ten seconds by default.
+    """
+    if len(servers) == 1:
+        return _read_server_uptime_s(runtime, servers[0])
+    with ThreadPoolExecutor() as pool:
+        uptimes_s = pool.map(partial(_read_server_uptime_s, runtime), servers)
+    return min((uptime_s for uptime_s in uptimes_s if uptime_s is not None), default=None)
+
+
+def _read_server_uptime_s(runtime: Runtime, server: BrokerAddress) -> int | None:
+    with suppress(BrokerError), closing(runtime.transport(server, f"uptime-{token_hex(8)}", None)) as connection:
+        connection.open(CONNECT_TIMEOUT_S)
+        # Subscribe twice, to learn without a timeout that there is no message. It would precede the second response.
+        connection.subscribe([UPTIME_TOPIC])
+        connection.subscribe([UPTIME_TOPIC])
+        responses = 0
+        for event in _read_events(connection, CONNECT_TIMEOUT_S):
+            if isinstance(event, Received):
+                match = re.fullmatch(rb"(\d{1,10})( seconds)?", event.payload)
+                return int(match[1]) if match else None
+            if isinstance(event, Subscribed):
+                responses += 1
+            if responses == 2:
+                break
+    return None
+
+
+def find_writable(server: BrokerAddress, runtime: Runtime, topics: Collection[str], timeout_s: float) -> set[str]:
+    """Return the topics on which the broker forwards this login's messages. Blocks until all are back, or a timeout.
+
+    A broker drops an unretained message that it denies without an error, so only its return shows the permission.
+    """
+    writable: set[str] = set()
+    with suppress(BrokerError), closing(runtime.transport(server, f"echo-{token_hex(8)}", None)) as connection:
+        connection.open(CONNECT_TIMEOUT_S)
+        for topic in topics:
+            connection.subscribe([topic])
+        for event in _read_events(connection, timeout_s):
+            if isinstance(event, Subscribed):
+                for topic in event.topics:
+                    connection.publish(topic, b"echo", retain=False)
+            elif isinstance(event, Received):
+                writable.add(event.topic)
+            if writable.issuperset(topics):
+                break
+    return writable
+
+
+def _read_events(connection: Transport, timeout_s: float) -> Iterator[Event]:
+    """Yield a connection's events until it is lost, or *timeout_s* have passed."""
+    end_s = time.monotonic() + timeout_s
+    while (left_s := end_s - time.monotonic()) > 0:
+        for event in connection.poll(left_s):
+            if isinstance(event, Disconnected):
+                return
+            yield event
