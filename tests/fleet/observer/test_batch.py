@@ -96,7 +96,7 @@ def test_forget_deletes_all_statuses_although_a_read_could_overtake_them(fleet, 
         invent_workers(operator.config, 120)
     with count_traffic(broker.port) as traffic:
         fleet.owner("ann", traffic.port).type("status", "stt-worker", "--forget")
-    assert not broker.retained(TOPICS.status("stt-worker", "+"))
+    assert list(broker.retained(TOPICS.status("stt-worker", "+"))) == [TOPICS.forget_mark("stt-worker")]
 
 
 def test_a_batch_continues_on_a_new_connection(fleet, link, command):
