@@ -173,7 +173,7 @@ def test_sixty_workers_are_forgotten_with_ten_unconfirmed_messages(fleet: Broker
     with limit(fleet.broker.port, unconfirmed=10) as port, fleet.operator(port=port) as operator:
         assert len(operator.workers()) == 60
         operator.forget(operator.workers())
-        wait_until(lambda: len(fleet.broker.retained()) == 1)
+        wait_until(lambda: fleet.broker.retained().keys() == {topics.trust, topics.forget_mark("stt-worker")})
         assert operator.problems == ()
 
 
