@@ -19,12 +19,14 @@ from tars_settings.errors import BrokerError
 from tars_settings.protocol.events import Disconnected, Event, Received, Subscribed
 
 UPTIME_TOPIC = "$SYS/broker/uptime"
+MAX_UPTIME_LAG_S = 13
+"""By default, mosquitto renews its uptime every 11 seconds. The rest allows for rounding."""
 
 
 def read_uptime_s(servers: Sequence[BrokerAddress], runtime: Runtime) -> int | None:
     """Return how long ago the last of these servers started, or None if none tells. Blocks.
 
-    The result can be too low by mosquitto's `sys_interval`, which is ten seconds by default.
+    The result can be too low by up to `MAX_UPTIME_LAG_S`.
     """
     if len(servers) == 1:
         return _read_server_uptime_s(runtime, servers[0])

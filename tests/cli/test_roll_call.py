@@ -170,6 +170,17 @@ def test_a_login_that_may_not_query_warns_and_accuses_nobody(
     assert f"{KITCHEN} may have stopped" in guest.type("status")
 
 
+def test_a_reader_gets_no_warning_about_a_worker_that_connected_right_after_the_start(
+    ann: Person, broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = int(time.time())
+    invent_worker(ann.fleet, broker, "attic", Status("ready", at=now_s - 5))
+    monkeypatch.setattr(roll_call, "read_uptime_s", lambda *_: int(time.time()) - now_s)
+    assert "may have stopped" not in Person("guest", tmp_path, ann.fleet | {BROKER: url(broker, "guest")}).type(
+        "status"
+    )
+
+
 def test_the_restart_of_another_server_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     uptimes_s = {"a": 9000, "b": None, "c": 20}
     monkeypatch.setattr(side_checks, "_read_server_uptime_s", lambda _, server: uptimes_s[server.host])
