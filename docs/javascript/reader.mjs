@@ -194,8 +194,25 @@ export function computeSettings(fleet, messages, knownAt) {
   return scopesOf(fleet).map(scope => settingsOf(scope, messages, knownAt)).reduce(overlay)
 }
 
+// Return the journals that a manifest lists, but that the messages lack. The settings are incomplete without them (L4).
+export function findMissing(fleet, messages) {
+  writers = readWriters(fleet, fleet.trust)
+  const bodies = (purpose, key, name) => [messages[`${prefix}/${name}`] ?? []].flat()
+    .flatMap(payload => signedBodies(purpose, key, `${prefix}/${name}`, payload))
+  const size = manifest => new Set(manifest.journals).size
+  const listed = writers.filter(({ grants }) => grants.includes('*') || grants.includes('_all')).flatMap(({ id, key }) =>
+    bodies('manifest', key, `_all/_manifest/${id}`).filter(({ source }) => hasForm(source, { journals: isListOfTexts }, ['journals']))
+      .sort((a, b) => size(a) - size(b) || (a.id < b.id ? -1 : 1)).at(-1)?.journals ?? [])
+  const hasGrant = (grants, scope) => grants.some(grant => grant === '*' || [scope, scope.split('@')[0]].includes(grant.split('.')[0]))
+  const hasJournal = (scope, { id, key }) => bodies('journal', key, `${scope}/${id}`)
+    .some(journal => journal.scope === scope && hasForm(journal.source, JOURNAL, Object.keys(JOURNAL)))
+  return scopesOf(fleet).flatMap(scope => writers
+    .filter(writer => listed.includes(`${scope}/${writer.id}`) && hasGrant(writer.grants, scope) && !hasJournal(scope, writer))
+    .map(({ id }) => `${scope}/${id}`))
+}
+
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const fleet = JSON.parse(readFileSync(process.argv[2]))
   for (const { name, messages, known_at = fleet.now } of fleet.cases)
-    console.log(JSON.stringify({ name, settings: computeSettings(fleet, messages, known_at) }))
+    console.log(JSON.stringify({ name, settings: computeSettings(fleet, messages, known_at), missing: findMissing(fleet, messages) }))
 }

@@ -48,6 +48,8 @@ class Narrator(World):
 def describe(topic: str, payload: bytes) -> str:
     if topic == TOPICS.trust:
         return "the list of operators"
+    if "/_manifest/" in topic:
+        return "the list of journals"
     epochs = re.findall(rb'"epoch":(\d+)', CIPHER.decrypt(topic, payload) or b"")
     return f"the journal with push {b', '.join(epochs).decode()}"
 

@@ -406,6 +406,42 @@ def message(topic: str, lines: list[str]) -> str:
     return base64.b64encode(encrypt(service, topic, compressed)).decode()
 
 
+def manifests() -> Json:
+    """Return what the worker of `scopes.json` misses, given the manifests and journals that it has received (L4)."""
+
+    def name(scope: str, writer: Signer) -> str:
+        return f"{scope}/{writer.key_id}"
+
+    def on_topic(service: str, topic: str, *lines: str) -> Json:
+        payload = encrypt(service, topic, uncompressed(to_bytes("\n".join(lines))))
+        return {topic: base64.b64encode(payload).decode()}
+
+    def manifest(writer: Signer, *lines: str) -> Json:
+        return on_topic("_all", f"{PREFIX}/_all/_manifest/{writer.key_id}", *lines)
+
+    def listing(*names: object, signer: Signer = OPS_1, purpose: str = "manifest") -> str:
+        return line(purpose, {"journals": names}, signer)
+
+    first, second = name("stt-worker", OPS_1), name("stt-worker", OPS_2)
+    body = {"scope": "stt-worker", "trust": 3, "complete_since": 0, "deltas": [push(1, {"a": 1})]}
+    present = on_topic("stt-worker", f"{PREFIX}/{first}", line("journal", body, OPS_1))
+    cases: list[tuple[str, Json, list[str]]] = [
+        ("no manifest", {}, []),
+        ("a listed journal is absent", manifest(OPS_1, listing(first)), [first]),
+        ("a listed journal is present", manifest(OPS_1, listing(first)) | present, []),
+        ("another writer's journal is absent", manifest(OPS_1, listing(first, second)) | present, [second]),
+        ("a journal of another service", manifest(OPS_1, listing(name("other", OPS_1))), []),
+        ("a journal of a removed writer", manifest(OPS_1, listing(name("stt-worker", REMOVED))), []),
+        ("a journal without a grant", manifest(OPS_1, listing(name("stt-worker", KITCHEN))), []),
+        ("the longer of two manifests", manifest(OPS_1, listing(first, "other"), listing(second)), [first]),
+        ("a manifest by another signer", manifest(OPS_1, listing(first, signer=OPS_2)), []),
+        ("a manifest without a grant for _all", manifest(KITCHEN, listing(first, signer=KITCHEN)), []),
+        ("a signature for another purpose", manifest(OPS_1, listing(first, purpose="journal")), []),
+        ("an item of the wrong type", manifest(OPS_1, listing(first, 1)), []),
+    ]
+    return {"cases": [{"name": title, "messages": messages, "missing": missing} for title, messages, missing in cases]}
+
+
 def make() -> dict[str, str]:
     """Return the content of all files."""
     signed = {
@@ -420,6 +456,7 @@ def make() -> dict[str, str]:
         "messages": messages(),
         "signed": signed,
         "scopes": whole_scopes(),
+        "manifests": manifests(),
         "epochs": next_epochs(),
         "compaction": compactions(),
         "since": {"epochs": since.epochs(), "revisions": since.revisions()},

@@ -106,6 +106,15 @@ def test_a_worker_has_these_settings(case: dict[str, Any]) -> None:
     assert merge(peer.assignments(scopes)) == case["settings"]
 
 
+@cases("manifests", "cases")
+def test_a_worker_misses_these_journals(case: dict[str, Any]) -> None:
+    vectors = VECTORS["scopes"]
+    store = JournalStore(FLEET_KEY, TOPICS, scopes_above("{service}@{instance}".format(**vectors), vectors["groups"]))
+    messages = {TOPICS.trust: vectors["trust"]} | case["messages"]
+    store.load({topic: base64.b64decode(payload) for topic, payload in messages.items()})
+    assert sorted(map(TOPICS.without_prefix, store.missing_journals())) == case["missing"]
+
+
 @cases("epochs", "cases")
 def test_the_next_push_has_this_epoch(case: dict[str, Any]) -> None:
     store = JournalStore(FLEET_KEY, TOPICS, ["stt-worker"])
@@ -116,16 +125,22 @@ def test_the_next_push_has_this_epoch(case: dict[str, Any]) -> None:
     assert epoch == case["epoch"]
 
 
-def read_in_javascript(file: Path) -> dict[str, Any]:
-    """Return the settings that reader.mjs computes, by the names of the cases."""
+def read_in_javascript(file: Path, field: str = "settings") -> dict[str, Any]:
+    """Return a field of the results that reader.mjs computes, by the names of the cases."""
     command = [find_program("node"), DOCS / "javascript" / "reader.mjs", file]
     output = subprocess.run(command, check=True, capture_output=True, text=True, timeout=30).stdout
-    return {result["name"]: result["settings"] for result in map(json.loads, output.splitlines())}
+    return {result["name"]: result[field] for result in map(json.loads, output.splitlines())}
 
 
 def test_the_reader_in_javascript_computes_the_same_settings() -> None:
     settings = {case["name"]: case["settings"] for case in VECTORS["scopes"]["cases"]}
     assert read_in_javascript(Path(__file__).parent / "scopes.json") == settings
+
+
+def test_the_reader_in_javascript_misses_the_same_journals(tmp_path: Path) -> None:
+    (tmp_path / "manifests.json").write_text(json.dumps(VECTORS["scopes"] | VECTORS["manifests"]))
+    expected = {case["name"]: case["missing"] for case in VECTORS["manifests"]["cases"]}
+    assert read_in_javascript(tmp_path / "manifests.json", "missing") == expected
 
 
 def test_the_reader_in_javascript_reads_the_same_journals(tmp_path: Path) -> None:

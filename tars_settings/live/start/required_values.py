@@ -56,7 +56,7 @@ def _wait_for_broker(binding: Binding[Any], client: Client, end_s: float) -> Non
 
 def _has_caught_up(client: Client) -> bool:
     """Return whether a client is connected and has read all that it can, so that waiting brings nothing more."""
-    return client.state in ("ready", "degraded") and not client.peer.is_stalled
+    return client.state in ("ready", "degraded") and not (client.peer.is_stalled or client.peer.missing_journals)
 
 
 def _find_obstacle(binding: Binding[Any], client: Client | None) -> str | None:

@@ -143,7 +143,7 @@ class Rebroadcasts:
     def on_received(self, message: Received, store: JournalStore, now_s: float) -> None:
         """Read a message's stamp. Another peer's rebroadcast cancels ours, and a replay schedules one (P7)."""
         topic = message.topic
-        if not store.replicates(topic):
+        if not store.replicates(topic) or store.topics.is_manifest(topic):
             return
         content = store.cipher.decrypt(topic, message.payload)
         if not content:

@@ -33,8 +33,12 @@ def test_the_journals_are_requested_between_two_trust_documents_in_packets_of_ei
     store = new_store().copy(["a", "b", "c"])
     first, *packets = subscriptions(CatchUp(Pass.FIRST, store, 0))
     assert first == (TOPICS.trust,)
-    assert [topic for packet in packets for topic in packet] == [*store.journal_topics(), TOPICS.trust]
-    assert list(map(len, packets)) == [8, 3]
+    assert [topic for packet in packets for topic in packet] == [
+        *store.journal_topics(),
+        *store.manifest_topics(),
+        TOPICS.trust,
+    ]
+    assert list(map(len, packets)) == [8, 6]
 
 
 @pytest.mark.parametrize(
