@@ -62,7 +62,7 @@ def measure(ann: Person, broker: Mosquitto, join: Join, monkeypatch: pytest.Monk
         ("status", 4),
         ("status stt-worker", 4),
         ("push stt-worker silence_s={}", 7),
-        ("push stt-worker@berlin silence_s={}", 7),
+        ("push stt-worker@berlin silence_s={}", 8),  # The first push to a scope also publishes a manifest.
     ],
 )
 def test_round_trips_of(command: str, round_trips: int, measure: Measure) -> None:

@@ -386,7 +386,7 @@ def test_a_broker_that_lost_everything_gets_it_back_from_any_member(
         operator.push("web", {"volume": 6}, force=True)
         if who == "an operator":
             fleet.broker.restart(empty=True)
-            wait_until(lambda: len(fleet.broker.retained()) == 2)
+            wait_until(lambda: fleet.broker.retained("+/+/web/+"))
     if who == "a worker":
         fleet.broker.restart(empty=True)
     newcomer = start_worker(WebSettings, "pi-4")

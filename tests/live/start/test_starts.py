@@ -123,7 +123,7 @@ def test_last_known_good_values_replace_a_damaged_journal_beside_an_intact_one(
     fleet.broker.forget(topic)
     if is_worker:
         with join(SttSettings) as live:
-            assert live.wait_until_ready(30)
+            wait_until(lambda: live.status.state == "degraded")
             settings = live.current
     else:
         settings = fetch(SttSettings, 30)
