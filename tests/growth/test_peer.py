@@ -81,5 +81,5 @@ def test_scopes_that_are_discovered_during_a_catch_up_are_requested_once() -> No
     operator.peer.load({TOPICS.trust: operator.retained[TOPICS.trust]}, NOW)
     operator.handle([Connected(), *(ScopesAdded((scope,), {}) for scope in operator.scopes)])
     journals = [topic for topic in operator.requested if topic != TOPICS.trust]
-    assert sorted(journals) == sorted(operator.peer.store.journal_topics())
+    assert sorted([TOPICS.trust, *journals]) == sorted(operator.peer.store.all_topics())
     assert len(operator.peer.assignments(operator.scopes)) == 20
