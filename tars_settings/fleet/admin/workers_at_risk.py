@@ -11,6 +11,7 @@ from tars_settings.fleet.observer.observer import MAX_NAMES
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import format_forget_command
 from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import ALL_GRANTS
 from tars_settings.text import list_names
 
@@ -38,6 +39,12 @@ def find_workers_ahead(snapshot: FleetSnapshot) -> list[str]:
     return names
 
 
+def find_lost_scopes(store: JournalStore, writer_id: str) -> list[str]:
+    """Return the scopes in which a manifest lists a writer's journal that this host has not read (PROTOCOL L4)."""
+    journals = filter(None, map(store.topics.parse_journal, store.missing_journals()))
+    return sorted(journal.scope for journal in journals if journal.writer_id == writer_id)
+
+
 def under_grants(workers: Iterable[str], grants: Iterable[str]) -> list[str]:
     """Return the names of those *workers* that a push under one of *grants* could have reached."""
     services = {service_of(grant.partition(".")[0]) for grant in grants}
@@ -46,15 +53,19 @@ def under_grants(workers: Iterable[str], grants: Iterable[str]) -> list[str]:
     return [name for name in workers if service_of(name) in services]
 
 
-def require_all_pushes(writer_name: str, *, missing: Sequence[str], ahead: Sequence[str]) -> None:
-    """Raise WorkersAtRiskError if there are workers that may hold a push which this host has not read."""
-    workers = [*missing, *ahead]
+def require_all_pushes(
+    writer_name: str, *, missing: Sequence[str], ahead: Sequence[str], lost_scopes: Sequence[str]
+) -> None:
+    """Raise WorkersAtRiskError if some workers, or any of *lost_scopes*, may hold a push that this host lacks."""
+    workers = list(dict.fromkeys([*missing, *ahead, *lost_scopes]))
     if not workers:
         return
     steps = []
     if missing:
         steps.append(f"Start the workers that are offline. If they are retired, run {_list_forget_commands(missing)}")
-    if ahead:
+    if lost_scopes:
+        steps.append(f"Start a worker of {list_names(lost_scopes, MAX_NAMES)}, or import a backup")
+    if ahead or lost_scopes:
         steps.append(
             "Try again once the running workers have republished their values. If that does not help, "
             f"`tars-settings keys revoke {writer_name}` removes the key and its values"

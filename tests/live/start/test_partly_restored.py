@@ -1,5 +1,6 @@
 """A broker that only another service's worker has restored gives a new host no defaults."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -72,3 +73,16 @@ def test_any_command_lists_the_journals_that_were_pushed_without_a_manifest(flee
     with fleet.operator("new-laptop"):
         pass
     wait_until(lambda: manifests(fleet))
+
+
+def test_an_operator_without_the_journal_sees_the_gap_and_saves_nothing(partly_restored):
+    with partly_restored.operator("new-laptop") as operator:
+        (problem,) = operator.problems
+        assert re.match(GAP, problem)
+        with pytest.raises(BrokerError, match=GAP):
+            operator.export()
+    with partly_restored.operator():
+        pass
+    with partly_restored.operator("new-laptop") as operator:
+        assert not operator.problems
+        assert operator.export()
