@@ -1,6 +1,6 @@
 /** The navigation: a sidebar, or on a phone a bar with a menu of the services. */
 
-import { h } from "./common/dom.js";
+import { focusAfter, h } from "./common/dom.js";
 import { LOG, OVERVIEW } from "./common/links.js";
 import { count, digits } from "./common/text.js";
 import { isHealthKnown } from "./overview/workers.js";
@@ -15,6 +15,13 @@ function setMenu(isOpen) {
   model.update();
 }
 
+/** Close the menu of the services, and return whether it was open. */
+export function closeMenu() {
+  if (!isMenuOpen) return false;
+  focusAfter("menu", () => setMenu(false));
+  return true;
+}
+
 /**
  * Render the navigation. `shown` is the current route or scope.
  * @param {PageState | null} state
@@ -23,12 +30,15 @@ function setMenu(isOpen) {
 export function navigation(state, shown) {
   const close = ({ target }) => isMenuOpen && target.closest("a") && setMenu(false);
   return h("nav", { key: "services", class: "services", "aria-label": "Main", onclick: (event) => void close(event) },
-    h("p", { class: "brand" }, "tars-settings", state && h("span", {}, [hostOf(state), `as\u00a0${state.by}`].filter(Boolean).join(", "))),
+    h("p", { class: "brand" }, "tars-settings", state && h("span", {}, [hostOf(state), `as\u00a0${state.by}`].filter(Boolean).join(", ")),
+      state && !state.can_write && h("strong", { class: "chip warning" }, "Read-only")),
     state && [
       scopeLink(OVERVIEW, shown, ["Overview"]),
       scopeLink(LOG, shown, ["History"]),
       h("p", { class: "heading" }, "Services"),
-      h("button", { type: "button", class: "menu", "aria-expanded": String(isMenuOpen), onclick: () => setMenu(!isMenuOpen) }, "Services"),
+      h("button", {
+        type: "button", id: "menu", class: "menu", "aria-expanded": String(isMenuOpen), onclick: () => setMenu(!isMenuOpen),
+      }, "Services"),
       h("div", { class: isMenuOpen ? "service-links open" : "service-links" },
         state.services.map((service) => [
           serviceLink(service, shown, state), service.name === shown.split("@")[0] && sectionLinks(state),

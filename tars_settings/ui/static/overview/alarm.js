@@ -12,11 +12,12 @@ const SHORT_PROBLEMS = 3;
  * Render the workers' problems, initially only the most widespread.
  * @param {PageState} state
  */
-export function problemList({ scope, worker_problems: { listed, omitted } }) {
+export function problemList({ scope, can_write: canWrite, worker_problems: { listed, omitted } }) {
   if (!listed.length) return null;
   const { shown, more } = shorten("problems", listed, SHORT_PROBLEMS);
   return h("div", { key: "problems", class: "alarm" },
     h("ul", {}, shown.map((problem) => problemRow(problem, scope))),
+    !canWrite && h("p", { class: "soft" }, "You have read-only access. To push or roll back, ask a user with write access."),
     more && h("p", { class: "links" }, more),
     omitted > 0 && shown.length === listed.length && h("p", { class: "soft" }, `and ${count(omitted, "more problem")}`));
 }

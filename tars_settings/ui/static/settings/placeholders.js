@@ -27,5 +27,7 @@ export function placeholder(setting, text) {
   const { info, assignment, set_locally: local, workers } = setting;
   if (text == null) return unpublishedValue(setting) ?? toLabel(info, text);
   if (!info.secret || here().edits[info.key]) return null;
-  return assignment || (local > 0 && local >= workers) ? "••••••••" : "default";
+  // An entry counts as a secret only if it has a masked value, which may come from a worker's environment.
+  const { parent, source } = rowOf(setting);
+  return assignment || parent || source || (local > 0 && local >= workers) ? "••••••••" : "default";
 }
