@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from tars_settings import Fleet, Settings, join
 from tars_settings.config import FleetConfig
@@ -36,14 +37,21 @@ class BrokerFleet:
         self.root = root
         self.key = FleetKey.create(root.public_key, os.urandom(32))
         listed = tuple(Writer(f"ops-{n}", writer.public_key, ("*",)) for n, writer in enumerate(self.writers, 1))
-        document = TrustDocument(1, root.public_key, listed, int(time.time()) - age_s)
-        self._trust = sign_line("trust", self.key.fleet_id, msgspec.json.encode(document), [root])
+        self._document = TrustDocument(1, root.public_key, listed, int(time.time()) - age_s)
+        self.publish_trust()
+
+    def grant(self, writer: int, *grants: str) -> None:
+        """Replace the grants of the writer with this number."""
+        listed = list(self._document.writers)
+        listed[writer - 1] = replace(listed[writer - 1], grants=grants)
+        self._document = replace(self._document, version=self._document.version + 1, writers=tuple(listed))
         self.publish_trust()
 
     def publish_trust(self) -> None:
         """Publish the list of writers again."""
         topics = Topics("system/config")
-        self.broker.publish(topics.trust, Cipher(self.key, topics).encrypt(topics.trust, self._trust.text))
+        line = sign_line("trust", self.key.fleet_id, msgspec.json.encode(self._document), [self.root])
+        self.broker.publish(topics.trust, Cipher(self.key, topics).encrypt(topics.trust, line.text))
 
     def environment(self, host: str = "pi-3") -> dict[str, str]:
         """Return the variables of a worker."""
