@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     container:
-      # As root on Debian, .ci/run installs mosquitto and Chromium itself.
+      # As root on Debian, .ci/run installs mosquitto, nginx and Chromium itself.
       image: python:3.15-bookworm
       # Tests kill processes, whose orphans need an init process to reap them.
       options: --init
