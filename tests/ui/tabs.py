@@ -24,6 +24,7 @@ FORGET_INPUT = """async () => {
   const untouched = at(""); // No route has this name.
   for (const place of everywhere()) Object.assign(place, structuredClone(untouched));
   model.secrets = {};
+  model.failure = "";
   model.update();
 }"""
 SHOW_AGAIN = """async (scope) => {

@@ -56,7 +56,7 @@ def column(fleet, key):
     """Return the kind, text and number of workers of each value in a column, by row."""
     (table,) = home(fleet).overview.tables
     index = column_names(fleet).index(key)
-    return {row.name: [msgspec.structs.astuple(it) for it in row.cells[index].shares] for row in table.rows}
+    return {row.name: [(it.kind, it.text, it.workers) for it in row.cells[index].shares] for row in table.rows}
 
 
 def found(fleet, words):
@@ -154,11 +154,79 @@ def test_a_masked_entry_that_differs_has_a_column_beside_a_visible_one(lamps: In
     assert b"sesame" not in msgspec.json.encode(home(lamps))
 
 
-def test_the_common_start_of_long_values_can_be_elided(lamps: InMemoryFleet) -> None:
-    for name in "a", "b":
-        lamps.join(LampSettings, instance=name)
-        lamps.push(f"lamp@{name}", {"url": f"https://upload.example/{name}"})
-    assert home(lamps).overview.tables[0].prefixes == ["https://upload.example"]
+def label_urls(fleet, *urls):
+    """Give each of some workers one of the URLs, and return the labels in the table."""
+    for number, url in enumerate(urls):
+        fleet.join(LampSettings, instance=f"hall-{number}")
+        fleet.push(f"lamp@hall-{number}", {"url": url})
+    return [row.cells[0].shares[0].label for row in home(fleet).overview.tables[0].rows]
+
+
+def test_the_common_start_of_long_values_is_elided(lamps: InMemoryFleet) -> None:
+    assert label_urls(lamps, "https://upload.example/a", "https://upload.example/b") == ["…/a", "…/b"]
+
+
+def test_long_values_that_differ_only_at_their_end_look_different(lamps: InMemoryFleet) -> None:
+    urls = [f"https://{host}.example/{'deep/' * 60}{end}" for host in ("eu", "us") for end in "12"]
+    assert label_urls(lamps, "off", *urls) == [
+        "off",
+        *(f"https://{host}.example/deep…/{end}" for host in ("eu", "us") for end in "12"),
+    ]
+
+
+def test_a_setting_that_every_worker_sets_locally_is_named(lamps: InMemoryFleet) -> None:
+    lives = []
+    for name, level in ("a", "2"), ("b", "64"):
+        with patch.dict(os.environ, LAMP_LEVEL=level):
+            lives.append(lamps.join(LampSettings, instance=name))
+    assert [live.current.level for live in lives] == [2, 64]
+    assert (home(lamps).overview.tables[0].local_keys, column_names(lamps)) == (["level"], [])
+    assert home(lamps, "level").overview.results[0].matches[0].details == "set locally on 2 of 2 workers"
+    lamps.join(LampSettings, instance="c")
+    assert (home(lamps).overview.tables[0].local_keys, column_names(lamps)) == ([], ["level"])
+
+
+def test_the_search_finds_an_entry_by_its_key_and_by_its_value(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="a")
+    lamps.push("lamp", {"limits": {f"tenant_{number}": 1 for number in range(50)} | {"z.example": 77}})
+    lamps.push("lamp@a", {"limits": {"z.example": 88}})
+    assert found(lamps, "limits.z.example") == [("lamp", "limits", "77"), ("lamp@a", "limits", "88")]
+    assert [it.name for it in home(lamps, "77").overview.results[0].matches] == ["limits.z.example"]
+    assert len(found(lamps, "limits")) == 2, "a dict that matches stands for its entries"
+
+
+def test_a_filter_selects_exactly_the_workers_of_a_row_with_some_health(lamps: InMemoryFleet) -> None:
+    groups = {"a": ["berlin"], "b": ["berlin-2"], "berlin-c": [], "d": ["berlin"]}
+    lives = {name: lamps.join(LampSettings, instance=name, groups=some) for name, some in groups.items()}
+    lamps.join(GatewaySettings, instance="lamp", groups=["berlin"])
+    lives["d"].set_problem("bulb", "not healthy")
+    lamps.settle()
+    assert found(lamps, "in:lamp@berlin is:healthy") == [("lamp@a", "", "")]
+    assert found(lamps, "in:lamp@ is:healthy") == [("lamp@berlin-c", "", "")]
+    assert found(lamps, "in:lamp bulb") == [("lamp@d", "", "")]
+
+
+@pytest.mark.parametrize("bad_levels", [(8, 9), (8, 9, 10, 11, 12)])
+def test_the_first_button_of_the_alarm_leads_back_after_several_rejected_pushes(lamps, bad_levels) -> None:
+    live = lamps.join(StrictLampSettings)
+    for level in (6, *bad_levels):
+        lamps.push("lamp", {"level": level}, force=True)
+    for _ in bad_levels:
+        (problem,) = home(lamps).worker_problems.listed
+        assert problem.changes[0].is_in_force
+        lamps.roll_back("lamp", problem.changes[0].epoch)
+    assert (home(lamps).worker_problems.listed, live.current.level, lamps.values("lamp")) == ([], 6, {"level": 6})
+
+
+def test_a_failed_rollout_is_listed_until_a_newer_one_has_its_settings(lamps: InMemoryFleet) -> None:
+    def roll_out(values):
+        lamps.roll_out("lamp", values, canary=["a"], bake_s=0, force=True)
+        return [entry.keys for entry in home(lamps).rollouts]
+
+    lamps.join(StrictLampSettings, instance="a")
+    assert roll_out({"level": 9}) == [("level",)]
+    assert roll_out({"url": "mqtt://other"}) == [("level",)]
+    assert roll_out({"level": 7}) == []
 
 
 def test_secrets_are_masked_and_cannot_be_searched_for(lamps: InMemoryFleet) -> None:

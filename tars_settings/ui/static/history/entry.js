@@ -6,7 +6,7 @@ import { logAddress } from "../common/links.js";
 import { cut } from "../common/lists.js";
 import { clockTime, count, lasting, shortName } from "../common/text.js";
 import { model, planUndo } from "../state/model.js";
-import { rolloutOfStage, rolloutState, stopButton, testedWork } from "./rollouts.js";
+import { rolloutEnding, rolloutOfStage, rolloutState, stopButton, testedWork } from "./rollouts.js";
 
 const BRIEF_LINES = 3;
 const BRIEF_VALUE_LENGTH = 40;
@@ -60,9 +60,10 @@ function briefDiff({ scope, diff: lines }) {
 }
 
 /** @param {RolloutSummary} rollout */
-function describeRollout({ stages, bake_s: bakeS, outcome, tested }, service) {
+function describeRollout(rollout, service) {
+  const { stages, bake_s: bakeS, outcome, tested } = rollout;
   const groups = stages.slice(0, -1).map(({ scope }, index) =>
     [index > 0 && ", then ", shortName(scope, service), tested[scope] && [" (", testedWork(tested[scope]), ")"]]);
   return ["Canary: ", groups, bakeS > 0 && `, for ${lasting(bakeS)}${groups.length > 1 ? " each" : ""}`,
-    outcome && [". Outcome: ", quote(outcome)]];
+    outcome && [". Outcome: ", rolloutEnding(rollout)]];
 }

@@ -65,7 +65,7 @@ function searchResults(state) {
       h("header", {}, h("h2", {}, kind),
         h("span", { class: "soft" }, total > matches.length ? `${matches.length} of ${digits(total)}. Add search terms to see others.` : digits(total))),
       h("ul", {}, matches.map(({ scope, key, name, value, details, is_problem: isProblem }) => h("li", { key: `${scope}/${name}` },
-        h("span", { class: "mono" }, linkTo(scope, key, key ? `${scope}/${key}` : name)),
+        h("span", { class: "mono" }, linkTo(scope, key, key ? `${scope}/${name}` : name)),
         value && h("bdi", { class: "chip mono", translate: "no" }, value),
         (key || isKnown) && h("span", { class: isProblem ? "error" : "soft" }, quote(details))))))));
 }

@@ -9,6 +9,7 @@ from typing import Literal
 from tars_settings.fleet.snapshot import (
     Advice,
     FleetSnapshot,
+    Note,
     Worker,
     WorkerView,
     advise,
@@ -16,7 +17,7 @@ from tars_settings.fleet.snapshot import (
     identify_problems,
     is_placeholder,
 )
-from tars_settings.protocol.names import ALL
+from tars_settings.protocol.names import ALL, is_name
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import ServiceAnswer
 
@@ -40,6 +41,12 @@ class Cohort:
     def first(self) -> Worker:
         """The worker that stands for the cohort."""
         return self.workers[0]
+
+    @property
+    def groups(self) -> list[str]:
+        """The names of the workers' groups."""
+        # `group_scopes` would omit the group `berlin` if the host is also called `berlin`.
+        return list(dict.fromkeys(filter(is_name, self.first.status.groups)))
 
     @cached_property
     def health(self) -> Health:
@@ -69,6 +76,10 @@ class Cohort:
     def get_problem(self, identity: str) -> Advice:
         """Return the problem for a key of `messages`."""
         return self.problems[self.messages[identity]]
+
+    def list_notes(self, identity: str) -> list[Note]:
+        """Return every note with a problem's message. A worker can reject several pushes with the same words."""
+        return [note for note, _ in self.advice if str(note) == self.messages[identity]]
 
 
 def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:
