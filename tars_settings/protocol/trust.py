@@ -37,7 +37,7 @@ class Writer(Struct, frozen=True):
         """Return whether the grants include all these keys in this scope (T5)."""
         return ALL_GRANTS in self.grants or all(self._has_grant(scope, key) for key in keys)
 
-    def _includes_grant(self, grant: str) -> bool:
+    def includes_grant(self, grant: str) -> bool:
         """Return whether the writer may set everything that a grant allows, as `api` includes `api@berlin.rate`."""
         scope, _, key = grant.partition(".")
         return self.may_set(scope, key)
@@ -214,7 +214,7 @@ class Trust(Struct, frozen=True, dict=True):
         with_old_keys = [signed for signed in candidates if signed.document.old_read_keys]
         if self.newest_with_old_keys:
             with_old_keys.append(self.newest_with_old_keys)
-        trust = replace(
+        trust: Trust = replace(
             self,
             document=newest.document,
             newest_line=newest.line,

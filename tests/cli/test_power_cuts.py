@@ -11,7 +11,7 @@ import pytest
 
 from tars_settings.cli import command, pushing
 from tars_settings.errors import StorageError
-from tars_settings.fleet import fleet as fleet_module
+from tars_settings.fleet import session as session_module
 from tars_settings.fleet.credentials.credentials import MESSAGES_FILE
 from tars_settings.protocol.crypto import Signer
 from tars_settings.storage.replica import Replica
@@ -175,7 +175,7 @@ def test_status_saves_a_revocation_that_a_full_disk_has_missed(ann, broker):
 
 
 def test_ctrl_c_during_the_save_still_reports_the_new_root_key(ann, monkeypatch):
-    monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(session_module.Session, "save_pushes", Mock(side_effect=KeyboardInterrupt))
     output = ann.type("keys", "rotate", "root")
     assert "Stopped waiting" in output
     assert "TARS_SETTINGS_ROOT_ID=" in output
@@ -196,22 +196,22 @@ def test_an_import_that_cannot_be_saved_fails(ann, tmp_path):
 
 def test_a_push_warns_if_the_disk_does_not_respond(ann, board, monkeypatch):
     may_write = threading.Event()
-    save_pushes = fleet_module.Fleet._save_pushes
+    save_pushes = session_module.Session.save_pushes
 
-    def save_briefly(fleet):
-        with patch.object(fleet_module, "TIMEOUT_S", 0.0), saving_pushes_with(may_write.wait):
+    def save_briefly(session):
+        with patch.object(session_module, "TIMEOUT_S", 0.0), saving_pushes_with(may_write.wait):
             try:
-                return save_pushes(fleet)
+                return save_pushes(session)
             finally:
                 may_write.set()
 
-    monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", save_briefly)
+    monkeypatch.setattr(session_module.Session, "save_pushes", save_briefly)
     assert "has not saved the change yet" in ann.type("push", "stt", "model=base")
 
 
 @pytest.mark.parametrize("options", [(), CANARY], ids=["push", "rollout"])
 def test_ctrl_c_during_the_save_still_reports_the_push(ann, board, monkeypatch, options):
-    monkeypatch.setattr(fleet_module.Fleet, "_save_pushes", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(session_module.Session, "save_pushes", Mock(side_effect=KeyboardInterrupt))
     output = " ".join(ann.type("push", "stt", "model=base", *options, exit_code=1).split())
     assert "of stt is published and stays in effect" in output
 

@@ -368,7 +368,7 @@ def test_doctor_does_not_mistake_pushes_on_their_way_for_a_gap(
 
 def time_out_only_on_the_current_server(fleet, monkeypatch):
     """Give up on queries and reads quickly until a failover. After it, a busy machine must not cause a timeout."""
-    client = fleet._session.client
+    client = fleet.session.client
     first_transport, real_catch_up, real_exchange = client.transport, client.catch_up, preflight.exchange
 
     def choose_timeout_s():

@@ -225,7 +225,7 @@ def test_an_open_fleet_notices_a_short_read_after_a_reconnect_and_recovers(fleet
     set_runtime(f"mqtt://127.0.0.1:{queue.port}", clock=clock)
     with fleet.operator(port=queue.port) as operator:
         queue.limit = 930
-        client = operator._session.client
+        client = operator.session.client
         client.fail_over("the link has dropped")
         wait_until(lambda: any("has dropped messages" in problem for problem in operator.problems))
         assert queue.short_reads == 2

@@ -282,7 +282,7 @@ def test_an_open_fleet_reads_what_it_missed_while_disconnected(site: Site, order
             with open_fleet(Person("ben", site.directory, site.ann.fleet)) as other:
                 other.push("job-new", {"rate": 8}, force=True, timeout_s=0)
             late.disconnect_at_s = late.now_s
-        follow_until(fleet, lambda: late.connections == 2 and fleet._session.client.state == "ready")
+        follow_until(fleet, lambda: late.connections == 2 and fleet.session.client.state == "ready")
 
         assert [worker.is_online for worker in fleet.workers()] == [True, True]
         assert {*JOBS, "job-new"} <= set(fleet.snapshot().scopes())
@@ -293,7 +293,7 @@ def test_an_open_fleet_waits_again_for_a_backup_after_a_reconnect(shared_site: S
     with LateBroker(slow_wildcards).serving(shared_site.url) as late, open_fleet(shared_site.new_host()) as fleet:
         backup = fleet.export()
         late.disconnect_at_s = late.now_s
-        follow_until(fleet, lambda: late.connections == 2 and fleet._session.client.state == "ready")
+        follow_until(fleet, lambda: late.connections == 2 and fleet.session.client.state == "ready")
         late.longest_silence_s = 0.0
         assert fleet.export() == backup
     assert late.longest_silence_s == pytest.approx(4, abs=0.1)

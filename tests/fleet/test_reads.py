@@ -4,6 +4,7 @@ import pytest
 
 from tars_settings import Fleet, PushError, Settings
 from tars_settings.fleet.observer.observer import describe_clock_skew
+from tars_settings.fleet.worker_values import ask_for_release
 from tars_settings.mask import MASK
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, new_signer, other_host
@@ -59,10 +60,10 @@ def test_only_a_writer_can_ask_online_workers_for_their_local_values(
     monkeypatch.setenv("API_RATE", "7")
     tars_fleet.join(ApiSettings, instance="cellar").close()
     tars_fleet.join(ApiSettings, instance="attic")
-    answers = tars_fleet._ask_for_release(tars_fleet.workers(), ["API_RATE"])
+    answers = ask_for_release(tars_fleet, tars_fleet.workers(), ["API_RATE"])
     assert {name: [it.key for it in answer.local or ()] for name, answer in answers.items()} == {"api@attic": ["rate"]}
     with other_host(tars_fleet, "reader", writer_key=None) as reader:
-        assert reader._ask_for_release(reader.workers(), ["API_RATE"]) == {}
+        assert ask_for_release(reader, reader.workers(), ["API_RATE"]) == {}
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from contextlib import closing
 import pytest
 
 from tars_settings import Live, join
+from tars_settings.fleet.modes import without_callback_wait
 from tars_settings.integrations.wsgi import SettingsMiddleware
 from tars_settings.live.worker import LocalWorker
-from tests.support.held_callbacks import without_callback_wait
 from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
 from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_until

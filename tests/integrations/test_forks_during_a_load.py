@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from tars_settings.fleet.modes import without_callback_wait
 from tests.integrations.servers import TIMEOUT_S, kill_group
 from tests.support import slow_loads
-from tests.support.held_callbacks import without_callback_wait
 from tests.support.port_ranges import free_port
 from tests.support.slow_loads import damage, has_begun, hold, loaded, release
 from tests.support.waiting import wait_until

@@ -11,6 +11,7 @@ from pydantic import AliasChoices, BaseModel, Field, model_validator
 from tars_settings import Live, Settings, join
 from tars_settings.errors import PushError
 from tars_settings.fleet.snapshot.masking import masked_settings
+from tars_settings.fleet.worker_values import ask_worker
 from tars_settings.testing import InMemoryFleet
 from tests.support.sampling import sample
 from tests.support.waiting import wait_until
@@ -91,7 +92,7 @@ def test_answers_are_true_after_random_pushes(seed: int) -> None:
             exceptions = {note.worker for note in result.notes if note.kind != "restart"}
             for name, live in lives.items():
                 used = live.current.model_dump(mode="json")
-                settings = masked_settings(fleet.snapshot(), f"app@{name}", in_use=fleet._ask_worker(f"app@{name}"))
+                settings = masked_settings(fleet.snapshot(), f"app@{name}", in_use=ask_worker(fleet, f"app@{name}"))
                 shown = {setting.info.key: setting.value for setting in settings}
                 assert {key: look_up(used, key) for key in shown} == shown, f"{case}: {name}"
                 if f"app@{name}" in members:  # It uses the push, or there is a reason.

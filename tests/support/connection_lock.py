@@ -10,6 +10,6 @@ from tars_settings import Fleet
 @contextmanager
 def connection_withheld(fleet: Fleet) -> Iterator[None]:
     """Inside the block, other threads wait for the lock of the operator's connection, and sending raises."""
-    client = fleet._session.client
+    client = fleet.session.client
     with client.signal.lock, patch.object(client, "send", side_effect=AssertionError("a message was sent")):
         yield

@@ -41,7 +41,7 @@ def invent_workers(config: FleetConfig, count: int) -> None:
 
 def is_broker_late(fleet: Fleet) -> bool:
     """Return whether an operator takes the broker to send retained messages late, and so waits after each read."""
-    return fleet._is_broker_late
+    return fleet.session.client.is_broker_late
 
 
 def check_large_reads(config: FleetConfig, count: int, losses: Sequence[bool] = (False, True, False)) -> None:

@@ -14,13 +14,13 @@ def publish_deltas(fleet: Fleet, scope: str, *deltas: Delta) -> None:
     """Publish deltas with the given epochs and timestamps, as hosts on both sides of a partition would."""
     assert fleet.config.writer_key
     fleet.snapshot(scope)
-    write_journal(fleet._session.observer, fleet.config.writer_key, scope, deltas)
+    write_journal(fleet.session.observer, fleet.config.writer_key, scope, deltas)
     fleet.refresh()
 
 
 def get_observer(fleet: Fleet) -> Observer:
     """Return the observer of an open fleet, which also has its client."""
-    return fleet._session.observer
+    return fleet.session.observer
 
 
 def skip_validation(monkeypatch) -> None:
@@ -31,7 +31,7 @@ def skip_validation(monkeypatch) -> None:
 
 def departures(fleet: Fleet) -> list[Departure]:
     """Return the workers that the operator has seen go offline or restart, oldest first."""
-    return fleet._session.observer.departures(0.0)
+    return fleet.session.observer.departures(0.0)
 
 
 def finish_an_earlier_catch_up_first(client) -> None:

@@ -11,7 +11,7 @@ from tars_settings.fleet.rollout.plan import Plan
 
 def make_canaries(fleet: Fleet, plan: Plan) -> Canaries:
     """Return the stages of a rollout, none of which has started."""
-    return Canaries(fleet._pipeline, plan)
+    return Canaries(fleet.pipeline, plan)
 
 
 def abandon_rollout(

@@ -66,7 +66,7 @@ class Turns:
 
     def expire(self) -> None:
         """Let as much time pass as a turn may take."""
-        signal = self._fleet._session.client.signal
+        signal = self._fleet.session.client.signal
         with signal.lock:
             self._now_s += publisher.TIMEOUT_S
             signal.notify()

@@ -32,7 +32,7 @@ class VirtualTime:
 
     def skip_timeouts_of(self, operator: Fleet) -> None:
         """Make an open operator's waits in this thread time out exactly when nothing more can arrive."""
-        signal, thread = operator._session.client.signal, threading.current_thread()
+        signal, thread = operator.session.client.signal, threading.current_thread()
         real_wait = signal.wait
 
         def wait(condition: Callable[[], object], timeout_s: float | None = None) -> bool:

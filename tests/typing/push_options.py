@@ -10,7 +10,7 @@ from tars_settings.ui.api.routes import Routes
 
 def from_the_cli(fleet: Fleet, changes: Changes, plan: PlannedPush) -> None:
     push_and_wait(fleet, plan, seen_epok=1)  # type: ignore[call-arg]
-    fleet._publish_plan(plan, expect_epok=1)  # type: ignore[call-arg]
+    fleet.pipeline.publish(plan, expect_epok=1)  # type: ignore[call-arg]
     run_rollout(fleet, changes, plan, 1, canary=["a"], bake_s=1, forced=True)  # type: ignore[call-arg]
 
 

@@ -17,6 +17,7 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.preview import describe_caveats, diff_plan, preview_plan, summarize_impact, with_plans
 from tars_settings.fleet.push import PlannedPush, Renames, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot, format_value, masked_settings
+from tars_settings.fleet.worker_values import ask_worker
 from tars_settings.protocol.names import overlap
 
 
@@ -84,7 +85,7 @@ def _whole_values(
 ) -> list[dict[str, Any]]:
     """Return the current and new value of each key, with secrets masked."""
     scope, changes = plan.scope, with_current_names(snapshot, plan)
-    settings = masked_settings(snapshot, scope, *changes.keys, in_use=fleet._ask_worker(scope, changes.keys))
+    settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
     current = {setting.info.key: setting.value for setting in settings}
     new = after.mask(scope, changes.values)
     described = []

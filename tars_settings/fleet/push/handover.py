@@ -23,8 +23,9 @@ from typing import NamedTuple
 
 from tars_settings.fleet.observer.observer import Departure
 from tars_settings.fleet.push.result import WorkerKey
-from tars_settings.fleet.snapshot.calls import Revision, failed_calls, running_calls
+from tars_settings.fleet.snapshot.calls import failed_calls, running_calls
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.status import Revision
 
 SETTLE_S = 4.0
 """How long a new process gets to report its first load. Until then, it may only look idle.

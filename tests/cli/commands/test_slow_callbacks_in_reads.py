@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings import Fleet, Settings
+from tars_settings.fleet.modes import without_callback_wait
 from tars_settings.protocol.status import Refusal, Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, invent_worker
-from tests.support.held_callbacks import without_callback_wait
 from tests.support.invented_reports import report_as
 from tests.support.runtimes import SetRuntime
 from tests.support.speech_worker import Loader, Speech

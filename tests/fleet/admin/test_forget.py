@@ -31,7 +31,7 @@ def test_an_online_worker_is_gone_only_if_it_has_missed_a_push_and_ignores_queri
         virtual_time = VirtualTime(fleet.broker)
         virtual_time.skip_timeouts_of(fleet)
         with virtual_time.installed():
-            verdicts = fleet._find_gone_workers("api")
+            verdicts = fleet.session.find_gone_workers("api")
         assert {worker.process: (it.name, it.is_removed) for worker, it in verdicts.items()} == {
             "dead": ("UNRESPONSIVE", True),
             "old": ("UNKNOWN", False),
@@ -39,7 +39,7 @@ def test_an_online_worker_is_gone_only_if_it_has_missed_a_push_and_ignores_queri
             **dict.fromkeys(("stopped", "silent", "silent-old"), ("OFFLINE", True)),
         }
         with other_host(fleet, "reader", writer_key=None) as reader:
-            assert reader._find_gone_workers("api")[get_worker(reader, "dead")].name == "UNKNOWN"
+            assert reader.session.find_gone_workers("api")[get_worker(reader, "dead")].name == "UNKNOWN"
 
 
 def test_forgetting_removes_unused_schemas_unless_their_whole_service_is_offline(tars_fleet: InMemoryFleet) -> None:

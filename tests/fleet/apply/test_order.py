@@ -6,7 +6,7 @@ from itertools import product
 import pytest
 
 from tars_settings import Settings
-from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.pipeline import PushPipeline
 from tests.support.command_line import OldSttSettings
 from tests.support.operators import skip_validation
 from tests.support.sampling import sample
@@ -27,7 +27,7 @@ class App(Settings, service="app"):
 @pytest.fixture
 def apply(ann, join, tmp_path, monkeypatch):
     """Applies sections by scope. Returns the worker's settings after each push, and the scopes of the JSON lines."""
-    live, states, publish = join("kitchen", App, TARS_SETTINGS_GROUPS="edge,gpu"), [], Fleet._publish_plan
+    live, states, publish = join("kitchen", App, TARS_SETTINGS_GROUPS="edge,gpu"), [], PushPipeline.publish
 
     def publish_and_look(*arguments, **options):
         result = publish(*arguments, **options)
@@ -41,7 +41,7 @@ def apply(ann, join, tmp_path, monkeypatch):
         assert result.exit_code == 0, result.output
         return states, [json.loads(line)["scope"] for line in result.stdout.splitlines()[:-1]]
 
-    monkeypatch.setattr(Fleet, "_publish_plan", publish_and_look)
+    monkeypatch.setattr(PushPipeline, "publish", publish_and_look)
     return apply
 
 

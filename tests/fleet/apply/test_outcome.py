@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from tars_settings import Settings
-from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.session import Session
 from tests.support import slow_loads
 from tests.support.waiting import wait_until
@@ -41,17 +41,17 @@ def test_a_dict_differs_only_if_workers_have_default_entries_that_the_files_lack
 
 
 def test_a_push_during_the_run_is_no_match(tars_fleet, commit, monkeypatch):
-    live, publish = tars_fleet.join(App), Fleet._publish_plan
+    live, publish = tars_fleet.join(App), PushPipeline.publish
     commit({"rate": 2})
 
     def publish_and_interfere(*arguments, **options):
-        monkeypatch.setattr(Fleet, "_publish_plan", publish)
+        monkeypatch.setattr(PushPipeline, "publish", publish)
         result = publish(*arguments, **options)
         tars_fleet.settle()
         tars_fleet.push("app", {"rate": 9})
         return result
 
-    monkeypatch.setattr(Fleet, "_publish_plan", publish_and_interfere)
+    monkeypatch.setattr(PushPipeline, "publish", publish_and_interfere)
     assert "still differ" in commit({"rate": 2, "debug": True}, exit_code=1)
     assert live.current.rate == 9
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -72,6 +73,9 @@ def test_no_question_sends_waits_or_writes(
         "unset": ["volume"],
         "epoch": 1,
         "to": None,
+        "undo": view.plan_rollback("app", 1),
+        "rollout": Mock(stages=[Mock(scope="app", epoch=1)]),
+        "epochs": [1],
     }
     parameters = list(inspect.signature(question).parameters.values())[1:]
     arguments = {it.name: values[it.name] for it in parameters if it.kind is not it.VAR_POSITIONAL}

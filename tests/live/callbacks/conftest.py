@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.held_callbacks import without_callback_wait
+from tars_settings.fleet.modes import without_callback_wait
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ from pydantic_settings import BaseSettings
 
 from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.fleet import queries
+from tars_settings.fleet.worker_values import ask_for_release
 from tars_settings.live.reports import query_responder
 from tars_settings.protocol.query import Query
 from tars_settings.protocol.trust import Writer
@@ -30,7 +31,7 @@ def ask(fleet, *keys):
 
 
 def local_inputs(fleet, *variables):
-    local = fleet._ask_for_release(fleet.workers(), variables)["app@test"].local
+    local = ask_for_release(fleet, fleet.workers(), variables)["app@test"].local
     return {(it.source, it.key, it.variable): it.value for it in local}
 
 

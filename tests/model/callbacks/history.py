@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from tars_settings.connection.runtime import resolve_runtime, use_runtime
 from tars_settings.errors import PushError
+from tars_settings.fleet.modes import without_callback_wait
 from tars_settings.testing import InMemoryFleet
 from tests.model.callbacks.application import Host
 from tests.model.callbacks.invariants import check_command, check_result
@@ -14,7 +15,6 @@ from tests.model.callbacks.limits import Limit
 from tests.model.callbacks.pushes import Push
 from tests.support.command_line import Person
 from tests.support.effects import operation
-from tests.support.held_callbacks import without_callback_wait
 from tests.support.waiting import wait_until
 
 TTL_S = 60
