@@ -111,6 +111,20 @@ const pathOf = key => JSON.stringify(namesIn(key))
 const isMarker = (key, value, others) => /^_entry\.[^.]+(\.[A-Za-z]\w*)*$/.test(key) || (value === undefined &&
   key.startsWith('_entry.') && others.some(other => !other.startsWith('_entry.') && pathOf(other) === pathOf(key)))
 
+// Keys are sorted by the code points of this text (S4).
+const escape = character => '%' + Buffer.from(character).toString('hex').toUpperCase()
+const textOf = names => names.map(name => name.replace(/[.=\0-\x1f\x7f]|:(?=\n?$)|%(?=[0-9A-Fa-f]{2})/g, escape)).join('.')
+const compare = (a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b))
+
+// Return the places that a delta states, by path. If any of them is malformed, it states none (S4).
+function placesOf(source) {
+  const { places = '{}' } = Object.fromEntries(fieldsOf(source))
+  const isPlace = items => items.length === 3 && isCount(items[0]) && isQuoted(items[1]) && ['true', 'false'].includes(items[2])
+  const isValid = isDict(places) && isUtf8(toBytes(places)) && fieldsOf(places).every(([, text]) => isList(text) && isPlace(split(text)))
+  const stated = Object.entries(isValid ? parse(places) : {}).filter(([key]) => isKey(key) && !isMarker(key, null, []))
+  return new Map(stated.map(([key, place]) => [pathOf(key), place]))
+}
+
 function assignmentsOf(source, knownAt) {
   const isWellFormed = isDict(source) && hasForm(source, DELTA, ['epoch', 'at'])
   const { epoch, at, set = {}, unset = [], for_s = 0 } = isWellFormed ? parse(source) : {}
@@ -119,10 +133,11 @@ function assignmentsOf(source, knownAt) {
   const isValid = epoch > 0 && new Set(keys).size === keys.length && keys.every(isKey)
   const applied = isValid ? changes.filter(([key, value]) => !isMarker(key, value, keys)).map(([key]) => key) : []
   if (!isValid || new Set(applied.map(pathOf)).size < applied.length) return [{ key: source, epoch: 0 }] // Only itself covers it.
-  changes.sort(([a], [b]) => namesIn(a).length - namesIn(b).length) // "audio" is applied before "audio.gain".
+  changes.sort(([a], [b]) => compare(textOf(namesIn(a)), textOf(namesIn(b)))) // "audio" is applied before "audio.gain".
+  const places = placesOf(source)
   const hasEnded = for_s && Math.min(at, knownAt) + for_s <= now
   const isVoid = key => isCut(source) || !applied.includes(key)
-  return changes.map(([key, value]) => ({ key, value, epoch, for_s, hasEnded, isVoid: isVoid(key), keys: applied }))
+  return changes.map(([key, value]) => ({ key, value, epoch, for_s, hasEnded, isVoid: isVoid(key), keys: applied, places }))
 }
 
 const maySet = (grants, scope, key) => grants.includes('*') || [scope, scope.split('@')[0]].some(granted =>
@@ -167,8 +182,34 @@ function settingsOf(scope, messages, knownAt) {
   }).sort((a, b) => a.epoch - b.epoch) // This keeps the order of writers, journals and positions.
   const ordered = assignments.map(a => ({ ...a, names: namesIn(a.key) }))
   const inEffect = ordered.filter((a, i) => !a.hasEnded && !ordered.slice(i + 1).some(b => isAbove(b, a) && (a.for_s || !b.for_s)))
-  return inEffect.filter((a, i) => !inEffect.slice(i + 1).some(b => isAbove(b, a) && b.value === undefined))
-    .reduce((tree, { names, value }) => assign(tree, names, value), {})
+  const applied = inEffect.filter((a, i) => !inEffect.slice(i + 1).some(b => isAbove(b, a) && b.value === undefined))
+  const tree = applied.reduce((tree, { names, value }) => assign(tree, names, value), {})
+  return Object.fromEntries(Object.entries(tree).map(([name, value]) => [name, inOrder(value, [name], applied)]))
+}
+
+// Return a value with its entries in their places (S4). JavaScript moves names that are integers to the front regardless.
+function inOrder(value, names, applied) {
+  if (!isObject(value)) return value
+  const places = Object.keys(value).map(name => ({ name, ...placeOf([...names, name], applied) }))
+  const isStated = epoch => places.some(place => place.isStated && place.epoch === epoch)
+  places.sort((a, b) => a.epoch - b.epoch || (isStated(a.epoch) ? compare(a.key, b.key) : 0))
+  return Object.fromEntries(places.map(({ name }) => [name, inOrder(value[name], [...names, name], applied)]))
+}
+
+function placeOf(names, applied) {
+  const child = (value, name) => (isObject(value) && Object.hasOwn(value, name) ? value[name] : undefined)
+  let place
+  for (const a of applied) {
+    const isInside = isAbove({ names }, a), isSet = a.value !== undefined
+    if (isAbove(a, { names }) && !(isInside && isSet)) { // It unsets the entry, or replaces a dict around it.
+      place = names.slice(a.names.length).reduce(child, a.value) === undefined ? undefined : { epoch: -1 }
+    } else if (isInside) {
+      if (isSet) place ??= { epoch: a.epoch, key: textOf(a.names.slice(names.length - 1)) }
+      const [epoch, key, isAddedAgain] = a.places.get(JSON.stringify(names)) ?? []
+      if (place && key !== undefined && (place.epoch >= 0 || isAddedAgain)) place = { epoch, key, isStated: true }
+    }
+  }
+  return place
 }
 
 const isAbove = (a, b) => a.names.every((name, i) => name === b.names[i])

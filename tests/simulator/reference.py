@@ -22,6 +22,8 @@ class Assignment(NamedTuple):
     is_set: bool
     value: Any
     ends_unix_s: float
+    places: dict[tuple[str, ...], list[Any]]
+    """The `places` of its delta, by path."""
 
     @property
     def path(self) -> list[str]:
@@ -43,6 +45,10 @@ def path_of(key: str) -> list[str]:
     if not any(name[0] == "_" for name in names):
         return []
     return [field, *(unquote(name[1:].replace("_", "%")) if name[0] == "_" else name for name in names)]
+
+
+def text_of(path: list[str]) -> str:
+    return ".".join(name.replace(".", "%2E") for name in path)
 
 
 def is_at_or_above(upper: str, key: str) -> bool:
@@ -76,9 +82,10 @@ def assignments(
                 if all(is_granted(writer.grants, scope, key) for key in keys):
                     order = (delta["epoch"], writer.id, journal_id, position)
                     values, ends_unix_s = delta.get("set", {}), delta["at"] + (delta.get("for_s") or math.inf)
+                    places = {tuple(path_of(key)): place for key, place in delta.get("places", {}).items()}
                     result += [
-                        Assignment(order, key, key in values, values.get(key), ends_unix_s)
-                        for key in sorted(keys, key=path_of)
+                        Assignment(order, key, key in values, values.get(key), ends_unix_s, places)
+                        for key in sorted(keys, key=lambda key: text_of(path_of(key)))
                     ]
     return sorted(result, key=lambda assignment: assignment.order)
 
@@ -101,6 +108,7 @@ def settings(
     document: TrustDocument,
     scopes: tuple[str, ...],
     unix_s: float = 1e18,
+    reads_places: bool = True,
 ) -> dict[str, Any]:
     """Return the settings of a worker at a time. Without a time, all temporary values have ended."""
     result: dict[str, Any] = {}
@@ -112,11 +120,49 @@ def settings(
             if a.ends_unix_s > unix_s and not any(b.is_above(a) for b in later):
                 in_effect.append(a)
         tree: dict[str, Any] = {}
+        steps = []
         for position, a in enumerate(in_effect):
             if not any(b.is_above(a) and not b.is_set for b in in_effect[position + 1 :]):
                 _apply(tree, a.path, a)
+                steps.append((a, dict(tree)))
+        if reads_places:
+            tree = {name: _in_order(value, [name], steps) for name, value in tree.items()}
         result = _overlay(result, tree)
     return result
+
+
+Steps = list[tuple[Assignment, dict[str, Any]]]
+"""Each applied assignment, with the tree after it."""
+
+
+def _in_order(value: Any, path: list[str], steps: Steps) -> Any:
+    if not isinstance(value, dict):
+        return value
+    places = {name: _place_of([*path, name], steps) for name in value}
+    stated_epochs = {epoch for epoch, _, is_stated in places.values() if is_stated}
+    positions = {name: (epoch, key if epoch in stated_epochs else "") for name, (epoch, key, _) in places.items()}
+    return {name: _in_order(value[name], [*path, name], steps) for name in sorted(value, key=positions.__getitem__)}
+
+
+def _place_of(path: list[str], steps: Steps) -> tuple[int, str, bool]:
+    """Return the epoch and key of an entry's place, and whether a delta states it. In a whole dict, the epoch is -1."""
+    place = None
+    for a, tree in steps:
+        if not _contains(tree, path):
+            place = None
+        elif a.path[: len(path)] == path:
+            place = place or (a.order[0], text_of(a.path[len(path) - 1 :]), False)
+            stated = a.places.get(tuple(path))
+            if stated and (place[0] != -1 or stated[2]):
+                place = stated[0], stated[1], True
+        elif path[: len(a.path)] == a.path:
+            place = -1, "", False
+    assert place
+    return place
+
+
+def _contains(tree: Any, path: list[str]) -> bool:
+    return not path or (isinstance(tree, dict) and path[0] in tree and _contains(tree[path[0]], path[1:]))
 
 
 def _apply(tree: dict[str, Any], path: list[str], assignment: Assignment) -> None:

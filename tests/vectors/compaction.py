@@ -214,8 +214,17 @@ def order() -> list[Json]:
     ]
 
 
+def places() -> list[Json]:
+    a, b = {"r.a": [1, "a", False]}, {"r.b": [2, "b.x", False]}
+    later = delta(20, {"r.a": 2}, places=a)
+    older = [delta(10, {"r.a": 1, "r.b.x": 1}, places=a | b), later]
+    kept = [delta(10, {"r.b.x": 1}, places=b), later]
+    return [case("only the places of the remaining keys stay", older, kept=kept, since=20)]
+
+
 def compactions() -> Json:
     cases = []
     for group in (recent_deltas, complete_since, rejections, unsets, temporary_values, nested_keys, exact_text, order):
         cases += group()
+    cases += places()
     return {"scope": SCOPE, "cases": cases}

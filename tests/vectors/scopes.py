@@ -661,6 +661,89 @@ LATER_EPOCHS: list[tuple[str, Json, int, int]] = [
 ]
 """What it shows, the deltas of each writer, the seconds until the next push, and its epoch."""
 
+
+def place(key: str, epoch: int, text: str, *, again: bool = False) -> Json:
+    return {key: [epoch, text, again]}
+
+
+def order(name: str, journals: list[tuple[str, Json]], entries: Json) -> Case:
+    """Return a case in which the order of the *entries* of `r` counts."""
+    return f"order: {name}", journals, {"r": entries}
+
+
+ADD_B, ADD_A = push(1, {"r.b": 1}), push(2, {"r.a": 1})
+FIRST_B = place("r.b", 1, "b")
+WHOLE = push(1, {"r": {"b": 1, "a": 1}})
+MALFORMED_PLACES = {
+    "null": "null",
+    "an array": '[["r.b",[1,"b",false]]]',
+    "two items": '{"r.b":[1,"b"]}',
+    "four items": '{"r.b":[1,"b",false,0]}',
+    "a fraction": '{"r.b":[1.0,"b",false]}',
+    "a negative epoch": '{"r.b":[-1,"b",false]}',
+    "an epoch of 2^53": '{"r.b":[1,"b",false],"r.c":[9007199254740992,"c",false]}',
+    "a number for a boolean": '{"r.b":[1,"b",0]}',
+    "a byte that is not UTF-8": '{"r.b":[1,"\udcff",false]}',
+    "a name that is not UTF-8": '{"r.b":[1,"b",false],"\udcff":[1,"b",false]}',
+    "a repeated name with a wrong type": '{"r.b":1,"r.b":[1,"b",false]}',
+}
+ORDER: list[Case] = [
+    order("entries come as they were added", one(ADD_B, ADD_A), {"b": 1, "a": 1}),
+    order("one push adds by text", one(push(1, {"r.b": 1, "r.a.x": 1})), {"a": {"x": 1}, "b": 1}),
+    order("a change without a place goes last", one(ADD_B, ADD_A, push(3, {"r.b": 2})), {"a": 1, "b": 2}),
+    order("a change with a place stays", one(ADD_B, ADD_A, push(3, {"r.b": 2}, places=FIRST_B)), {"b": 2, "a": 1}),
+    order("the adding push was compacted", one(ADD_A, push(3, {"r.b": 2}, places=FIRST_B)), {"b": 2, "a": 1}),
+    order(
+        "an encoded entry stays between those of its push",
+        one(
+            push(1, {"r.a.x": 1, "r.B": 1}),
+            push(3, {"_entry.r._a_2Db": 2}, places=place("_entry.r._a_2Db", 1, "a-b")),
+        ),
+        {"B": 1, "a-b": 2, "a": {"x": 1}},
+    ),
+    order(
+        "an unset keeps the place of the entry around it",
+        one(push(1, {"r.b.x": 1}), ADD_A, push(3, {"r.b.y": 1}), push(4, None, ["r.b.x"], places=FIRST_B)),
+        {"b": {"y": 1}, "a": 1},
+    ),
+    order("a whole dict beats a place", one(WHOLE, push(3, {"r.b": 2}, places=FIRST_B)), {"b": 2, "a": 1}),
+    order(
+        "an entry of a whole dict is added again",
+        one(WHOLE, push(3, {"r.b": 2}, places=place("r.b", 3, "b", again=True))),
+        {"a": 1, "b": 2},
+    ),
+    order(
+        "a place for a key that the delta lacks",
+        one(ADD_B, ADD_A, push(3, {"r.c": 1}, places=place("r.a", 0, "a"))),
+        {"b": 1, "a": 1, "c": 1},
+    ),
+    order(
+        "a place under a marker or an invalid key",
+        one(
+            ADD_A,
+            push(3, {"r.b": 2, "_entry.r._c_2D": 2}, places={"_entry.r.b": [1, "", False], "r.c-": [1, "", False]}),
+        ),
+        {"a": 1, "b": 2, "c-": 2},
+    ),
+    order(
+        "equal epochs without a stated place",
+        one(push(2, {"r.b": 1}), ADD_A, push(3, {"r.c": 1}, places=place("r.c", 1, "c"))),
+        {"c": 1, "b": 1, "a": 1},
+    ),
+    order(
+        "a lower scope decides",
+        [
+            *one(ADD_B, ADD_A),
+            ("ops-1", journal(push(3, {"r.a": 2}, places=place("r.a", 0, "a")), scope="stt-worker@pi-3")),
+        ],
+        {"b": 1, "a": 2},
+    ),
+    *(
+        order(f"`places` has {name}", one(ADD_A, source(3, f'"set":{{"r.b":2}},"places":{text}')), {"a": 1, "b": 2})
+        for name, text in MALFORMED_PLACES.items()
+    ),
+]
+
 CASES = [
     *KEYS,
     *ENTRIES,
@@ -674,4 +757,5 @@ CASES = [
     *LINES,
     *USED_UP,
     *UNUSUAL_JSON,
+    *ORDER,
 ]

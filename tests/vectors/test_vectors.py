@@ -103,7 +103,10 @@ def test_a_worker_has_these_settings(case: dict[str, Any]) -> None:
         for payload in [payloads] if isinstance(payloads, str) else payloads:
             peer.load({topic: base64.b64decode(payload)}, Now(0, known_at))
     peer.handle(TimerElapsed(), Now(now - known_at, now))
-    assert merge(peer.assignments(scopes)) == case["settings"]
+    settings = merge(peer.assignments(scopes))
+    assert settings == case["settings"]
+    if case["name"].startswith("order:"):
+        assert json.dumps(settings) == json.dumps(case["settings"])
 
 
 @cases("manifests", "cases")
@@ -134,7 +137,11 @@ def read_in_javascript(file: Path, field: str = "settings") -> dict[str, Any]:
 
 def test_the_reader_in_javascript_computes_the_same_settings() -> None:
     settings = {case["name"]: case["settings"] for case in VECTORS["scopes"]["cases"]}
-    assert read_in_javascript(Path(__file__).parent / "scopes.json") == settings
+    computed = read_in_javascript(Path(__file__).parent / "scopes.json")
+    assert computed == settings
+    for name in settings:
+        if name.startswith("order:"):
+            assert json.dumps(computed[name]) == json.dumps(settings[name]), name
 
 
 def test_the_reader_in_javascript_misses_the_same_journals(tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.plan import PlannedPush, draft_push
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.entry_order import parse_places, places_above
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -78,6 +79,7 @@ def _list_assignments(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Assign
     # `is_secret` masks a whole value, even a model with just one secret field. So set it only for new secrets. The
     # snapshot already masks the known ones, field by field.
     new_secrets = KeySet(set(delta.secret) - snapshot.secret_keys(scope, delta.secret))
+    places = parse_places(delta.places)
     return [
         Assignment(
             scope=scope,
@@ -91,6 +93,7 @@ def _list_assignments(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Assign
             is_unset=key not in delta.values,
             is_ended=delta.for_s == CANCEL_TTL_S,
             is_secret=new_secrets.overlaps(key),
+            places=places_above(key, places),
         )
         for key in delta.essential_keys
     ]

@@ -1,13 +1,15 @@
 """Journal compaction: dropping superseded assignments without losing a value (PROTOCOL rules W2 and W3)."""
 
 from collections.abc import Collection, Container, Iterable, Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from tars_settings.protocol.entry_order import encode_places, parse_places
 from tars_settings.protocol.journal import Delta, encode_delta, parse_epoch
 from tars_settings.protocol.last_write import LastWriteIndex
-from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.reasons import ABSENT
 
 COMPLETE_DELTAS = 10
@@ -139,11 +141,15 @@ def _without_purpose(entry: StoredDelta) -> StoredDelta:
 
 
 def without_keys(entry: StoredDelta, superseded: Container[str]) -> StoredDelta:
-    """Return a delta without the assignments to these keys."""
+    """Return a delta without the assignments to these keys, and without the places that only they need."""
     assert entry.delta
     values = {key: value for key, value in entry.delta.values.items() if key not in superseded}
     removed = tuple(key for key in entry.delta.removed if key not in superseded)
-    return _replace(entry, replace(entry.delta, values=values, removed=removed))
+    rest = replace(entry.delta, values=values, removed=removed)
+    if places := parse_places(rest.places):
+        needed = set(chain.from_iterable(map(keys_above, rest.keys)))
+        rest = replace(rest, places=encode_places({key: place for key, place in places.items() if key in needed}))
+    return _replace(entry, rest)
 
 
 def _replace(entry: StoredDelta, delta: Delta) -> StoredDelta:
