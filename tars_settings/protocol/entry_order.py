@@ -8,7 +8,7 @@ The entries of a dict that was pushed whole need no place. They come first, in t
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 from msgspec import Raw
@@ -18,9 +18,6 @@ from tars_settings.protocol.journal import Count
 from tars_settings.protocol.names import is_key, keys_above, names_in
 from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
-
-if TYPE_CHECKING:
-    from tars_settings.protocol.merge import Assignment
 
 
 class Place(NamedTuple):
@@ -34,6 +31,21 @@ class Place(NamedTuple):
 
 
 _Places = dict[str, Place]
+
+
+class _Assignment(Protocol):
+    """What decides the order in a `merge.Assignment`."""
+
+    @property
+    def key(self) -> str: ...
+    @property
+    def value(self) -> Any: ...
+    @property
+    def epoch(self) -> int: ...
+    @property
+    def is_unset(self) -> bool: ...
+    @property
+    def places(self) -> tuple[Place | None, ...]: ...
 
 
 @dataclass
@@ -69,7 +81,7 @@ def places_above(key: str, places: Mapping[str, Place]) -> tuple[Place | None, .
     return found if any(found) else ()
 
 
-def find_slots(assignments: Iterable[Assignment]) -> dict[str, Slot]:
+def find_slots(assignments: Iterable[_Assignment]) -> dict[str, Slot]:
     """Return a slot for each name in the tree that the assignments of one scope build, if applied in this order."""
     slots: dict[str, Slot] = {}
     for assignment in assignments:
@@ -77,7 +89,7 @@ def find_slots(assignments: Iterable[Assignment]) -> dict[str, Slot]:
     return slots
 
 
-def _apply(slots: dict[str, Slot], assignment: Assignment) -> None:
+def _apply(slots: dict[str, Slot], assignment: _Assignment) -> None:
     names, quoted_names = names_in(assignment.key), assignment.key.split(".")
     for depth, name in enumerate(names):
         levels_below = len(names) - depth - 1

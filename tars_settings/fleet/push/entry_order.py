@@ -1,7 +1,6 @@
 """Keeping the order of a dict's entries in a push, and warning of workers that do not keep it."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -10,14 +9,12 @@ from tars_settings.fleet.snapshot.desired_state import has_other_order
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import ignores_places
+from tars_settings.protocol.entry_order import parse_places, places_above
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, merge
 from tars_settings.protocol.names import names_in, top_level_field
 from tars_settings.protocol.reasons import parse_rollback, restored_epoch
 from tars_settings.protocol.writing.entry_places import EntryPlaces
-
-if TYPE_CHECKING:
-    from tars_settings.fleet.push.plan import PlannedPush
 
 
 def with_places(snapshot: FleetSnapshot, scope: str, delta: Delta) -> Delta:
@@ -47,20 +44,21 @@ def _is_field(schema: ScopeSchema, key: str) -> bool:
     return bool(parents)
 
 
-def find_other_orders(snapshot: FleetSnapshot, plan: PlannedPush) -> tuple[Caution, ...]:
+def find_other_orders(snapshot: FleetSnapshot, scope: str, delta: Delta) -> tuple[Caution, ...]:
     """Return a warning if an online worker would apply the push, but get a dict's entries in another order."""
-    if not plan.delta.places:
+    if not delta.places:
         return ()
-    workers = [worker for worker in snapshot.workers(plan.scope) if worker.is_online and ignores_places(worker)]
+    workers = [worker for worker in snapshot.workers(scope) if worker.is_online and ignores_places(worker)]
     if not workers:
         return ()
-    # Imported here, so that the many commands that need no preview do not load that package.
-    from tars_settings.fleet.preview.preview import with_plans
-
-    assignments = with_plans(snapshot, [plan]).pushes.assignments(snapshot.scopes_above(plan.scope))
+    assignments = list(snapshot.pushes.assignments(snapshot.scopes_above(scope)))
+    epoch, places = snapshot.last_epoch(scope) + 1, parse_places(delta.places)
+    for key in delta.essential_keys:
+        pushed = Assignment(scope, key, delta.values.get(key), epoch, writer_id="", writer="", at=0, for_s=delta.for_s)
+        assignments.append(replace(pushed, is_unset=key not in delta.values, places=places_above(key, places)))
     wanted = merge(assignments)
     actual = merge(replace(assignment, places=()) for assignment in assignments)
-    pushed_fields = sorted(set(map(top_level_field, plan.delta.keys)))
+    pushed_fields = sorted(set(map(top_level_field, delta.keys)))
     fields = [field for field in pushed_fields if has_other_order(wanted.get(field), actual.get(field))]
     if not fields:
         return ()
