@@ -8,6 +8,7 @@ from typing import Any
 from tars_settings.schema.model import Schema, options_of
 
 CONTAINERS = ("array", "object")
+_LITERAL_TYPES = ("boolean", "integer", "number")
 
 
 def find_syntax_error(parts: Sequence[Schema], current: Any, text: str) -> str:
@@ -40,6 +41,17 @@ def _is_meant_as_json(parts: Sequence[Schema], current: Any, text: str) -> bool:
 def non_null_options(parts: Iterable[Schema]) -> list[Schema]:
     """Return the types that the schemas allow, other than null."""
     return [option for option in options_of(parts) if option.type != "null"]
+
+
+def find_literal_types(parts: Sequence[Schema]) -> tuple[str, ...]:
+    """Return the JSON types that a type accepts as well as a string. Workers convert no string to those."""
+    options = options_of(options_of(parts))
+    if options and all(option.is_any for option in options):
+        return _LITERAL_TYPES
+    accepted = {option.type for option in options if not option.choices}
+    if "number" in accepted:
+        accepted.add("integer")
+    return tuple(type_ for type_ in _LITERAL_TYPES if type_ in accepted) if "string" in accepted else ()
 
 
 def has_text_parser(parts: Sequence[Schema]) -> bool:

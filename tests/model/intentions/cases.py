@@ -151,6 +151,9 @@ class Case:
             return Intention("set", (*path, name), self.draw(["integer" if name == "port" else "text"]))
         if shape[0] == "list":
             verb = self.random.choice(["append", "replace item", "delete item"]) if value else "append"
+            if verb == "replace item" and len(value) == 1:
+                # Retyping the only item is retyping the list.
+                return Intention("set", path, [self.draw(shape[1:])])
             return Intention(verb, path, self.draw(shape[1:]), self.random.choice(value or [None]))
         if shape[0] != "dict":
             return Intention("set", path, not value if shape[0] == "boolean" else self.draw(shape))

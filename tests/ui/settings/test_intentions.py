@@ -31,7 +31,13 @@ def to_text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
+def to_lines(value: Any) -> str | list[str]:
+    return [to_text(item) for item in value] if isinstance(value, list) else to_text(value)
+
+
 def fits_a_line(item: Any) -> bool:
+    if isinstance(item, list):
+        return all(map(fits_a_line, item))
     return to_text(item) == to_text(item).strip() and "\n" not in to_text(item)
 
 
@@ -69,7 +75,7 @@ class User:
         if shape not in ("list", "dict"):
             self.retype(KEY, to_text(self.intention.new))
         elif shape == "list" and self.button(f"As JSON, {KEY}").count() and fits_a_line(self.intention.new):
-            intention = self.intention._replace(new=to_text(self.intention.new), item=to_text(self.intention.item))
+            intention = self.intention._replace(new=to_lines(self.intention.new), item=to_text(self.intention.item))
             self.retype(KEY, "\n".join(intention.apply_to(control(self.page, KEY).input_value().splitlines())))
         else:
             self.click_if_offered(f"As JSON, {KEY}")
