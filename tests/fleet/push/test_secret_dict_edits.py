@@ -6,21 +6,24 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 from shutil import rmtree
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
-from pydantic import SecretStr
+from pydantic import BaseModel, Field, Secret, SecretStr, create_model
 from starlette.testclient import TestClient
 
 from tars_settings import Live, Settings
+from tars_settings.mask import MASK
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
+from tars_settings.ui.views.page_state import describe_page
 from tests.support.command_line import Person
 
 Edit = Callable[..., str]
 SCOPES = pytest.mark.parametrize(
     ("above", "scope"), [("app", "app@berlin"), ("app@berlin", "app@hall"), ("_all", "app")]
 )
+SECRET: Any = {"secret": True}
 
 
 class AppSettings(Settings, service="app"):
@@ -28,9 +31,20 @@ class AppSettings(Settings, service="app"):
     tokens: dict[str, dict[str, SecretStr]] = {}
 
 
+class OpaqueSettings(AppSettings):
+    api_keys: dict[str, SecretStr] = Field({}, json_schema_extra=SECRET)
+    tokens: dict[str, dict[str, SecretStr]] = Field({}, json_schema_extra=SECRET)
+
+
+class Login(BaseModel):
+    sessions: dict[str, str] = Field({}, json_schema_extra=SECRET)
+
+
 @pytest.fixture
-def live(tars_fleet: InMemoryFleet) -> Live[AppSettings]:
-    return tars_fleet.join(AppSettings, instance="hall", groups=["berlin"])
+def live(tars_fleet: InMemoryFleet, request: pytest.FixtureRequest) -> Live[AppSettings]:
+    """The worker. `edit` takes the full text of a dict only if its names are secret, and the API always does."""
+    uses_editor = getattr(request.node, "callspec", None) and request.node.callspec.params.get("edit") == "edit"
+    return tars_fleet.join(OpaqueSettings if uses_editor else AppSettings, instance="hall", groups=["berlin"])
 
 
 @pytest.fixture(params=["api", "edit"])
@@ -96,6 +110,17 @@ def test_removing_an_inherited_secret_is_refused_without_naming_it(
     assert reveal(live.current.api_keys) == {"mail": "mail-old", "pay": "pay-old"}
 
 
+@pytest.mark.parametrize("edit", ["edit"], indirect=True)
+def test_deleting_an_override_is_refused_because_the_entry_would_stay(
+    tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit
+) -> None:
+    tars_fleet.push("app", {"api_keys": {"mail": "mail-old", "pay": "pay-old"}})
+    tars_fleet.push("app@berlin", {"api_keys.pay": "pay-own"})
+    edit("app@berlin", "api_keys", {"mail": "mail-old"}, strict=False, is_refused=True)
+    assert reveal(live.current.api_keys) == {"mail": "mail-old", "pay": "pay-own"}
+
+
+@pytest.mark.parametrize("edit", ["api"], indirect=True)
 def test_removing_an_override_restores_the_inherited_secret(
     tars_fleet: InMemoryFleet, live: Live[AppSettings], edit: Edit
 ) -> None:
@@ -143,3 +168,45 @@ def test_a_user_who_cannot_reveal_secrets_types_only_the_entries_to_override(
     assert client.post("/api/push", json={"scope": "app@berlin", "texts": {"api_keys": text}}).is_success
     tars_fleet.push("app", {"api_keys.mail": "mail-new"})
     assert reveal(live.current.api_keys) == {"mail": "mail-new", "pay": "pay-own"}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "is_shown"),
+    [
+        (dict[str, SecretStr], {"zebra": "x"}, True),
+        (dict[str, Secret[int]] | None, {"zebra": 1}, True),
+        (dict[str, dict[str, SecretStr]], {"a": {"zebra": "x"}}, True),
+        (Annotated[dict[str, SecretStr], Field(json_schema_extra=SECRET)], {"zebra": "x"}, False),
+        (Secret[dict[str, SecretStr]], {"zebra": "x"}, False),
+        (dict[SecretStr, SecretStr], {"zebra": "x"}, False),
+        (dict[str, dict[SecretStr, int]], {"a": {"zebra": 1}}, False),
+        (dict[str, Secret[dict[str, str]]], {"a": {"zebra": "x"}}, False),
+        (dict[str, Login], {"a": {"sessions": {"zebra": "x"}}}, False),
+        (dict[str, SecretStr], {"pg://app:zebra@db/0": "x"}, False),
+    ],
+)
+def test_the_type_says_whether_an_editor_shows_the_names(
+    tars_fleet: InMemoryFleet, annotation: Any, value: Any, is_shown: bool
+) -> None:
+    tars_fleet.join(create_model("App", __base__=AppSettings, table=(annotation, {})))
+    tars_fleet.push("app", {"table": value})
+    assert ("zebra" in repr(describe_page(tars_fleet, "app"))) == is_shown
+    client = TestClient(create_app(tars_fleet, lambda _: "ann"))
+    assert "zebra" not in client.get("/api/settings?scope=app").text
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [({"pay": "new"}, {"pay": "new"}), ({"pay": "new", MASK: MASK}, {"mail": "default", "pay": "new"})],
+)
+def test_only_a_text_without_a_mask_replaces_the_default(
+    tars_fleet: InMemoryFleet, text: dict[str, str], expected: dict[str, str]
+) -> None:
+    class WithDefault(AppSettings):
+        api_keys: dict[str, SecretStr] = {"mail": SecretStr("default")}
+
+    live = tars_fleet.join(WithDefault)
+    tars_fleet.push("app", {"api_keys.pay": "old"})
+    client = TestClient(create_app(tars_fleet, lambda _: "ann"))
+    client.post("/api/push", json={"scope": "app", "texts": {"api_keys": json.dumps(text)}}).raise_for_status()
+    assert reveal(live.current.api_keys) == expected

@@ -3,7 +3,7 @@
 import math
 from functools import reduce
 
-from tests.model.reference import UNSET, Entry, Scope, effective, look_up, overlay, to_tree
+from tests.model.reference import UNSET, Entry, Scope, Whole, effective, look_up, overlay, to_tree
 
 
 class Ledger:
@@ -23,6 +23,13 @@ class Ledger:
     def sets(self, scopes, key):
         """Return whether any of the scopes has a value at or below a key."""
         return look_up(self.tree(scopes), _to_key(key)) is not UNSET
+
+    def replaces_default(self, scopes, key):
+        """Return whether a permanent push to one of the scopes has set a dict as a whole."""
+        for scope in scopes:
+            if isinstance(look_up(self.tree([scope]), _to_key(key)), Whole) and not self.sets_temporarily(scope, key):
+                return True
+        return False
 
     def sets_temporarily(self, scope, key):
         """Return whether a scope has a temporary value at or below a key."""

@@ -14,7 +14,7 @@ class Limit(Enum):
     """Each value is quoted from the limit's line in docs/reference/values.rst."""
 
     MASKED_LINE = "A masked line that you have only uncommented"
-    BORROWED_ENTRIES = "A dict with inherited or temporary entries that you have only uncommented"
+    BORROWED_ENTRIES = "A dict with inherited, temporary or unpublished entries that you have only uncommented"
 
 
 def find_limit(edit, ledger):

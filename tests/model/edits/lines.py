@@ -4,7 +4,7 @@ import json
 import re
 from typing import Any, NamedTuple
 
-from tests.model.edits.site import Push
+from tests.model.edits.site import SCOPES, Push
 from tests.model.reference import UNSET, Items
 
 SETTING = re.compile(r"(?P<comment># )?(?P<key>[\w.-]+) = (?P<value>.*)")
@@ -64,13 +64,17 @@ class File:
                     yield Edit(line, _format(line.key, edited), Push(self._scope, key, value))
 
     def remove_entry(self):
-        """Remove an entry that this scope has pushed from a line's JSON object."""
+        """Remove an entry that this scope has pushed from a line's JSON object, where an unset removes it for good.
+
+        `intentions/` judges the removal of an entry that a default or a wider scope has too.
+        """
+        wider = SCOPES[: SCOPES.index(self._scope)]
         for line in self.lines:
-            if not isinstance(line.value, dict):
+            if not isinstance(line.value, dict) or not self._ledger.replaces_default([*wider, self._scope], line.key):
                 continue
             for name in line.value:
                 key = f"{line.key}.{name}"
-                if self._ledger.sets([self._scope], key):
+                if self._ledger.sets([self._scope], key) and not self._ledger.sets(wider, key):
                     others = {other: value for other, value in line.value.items() if other != name}
                     yield Edit(line, _format(line.key, others), Push(self._scope, key))
 

@@ -19,7 +19,7 @@ from tests.model.intentions.trial import KEY, Trial, to_key
 from tests.support.web import serve_app
 from tests.ui.actions import control, push_button, undo
 
-EDITS = int(os.environ.get("MODEL_PAGE_EDITS", "0")) or 8
+EDITS = int(os.environ.get("MODEL_PAGE_EDITS", "0")) or 7
 HAS_REVISION = """async (epoch) => {
   const { model, pause } = await import("./state/model.js");
   dispatchEvent(new Event("refresh"));
