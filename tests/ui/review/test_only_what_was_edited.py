@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import pytest
 from playwright.sync_api import Page, Route, expect
-from pydantic import BeforeValidator, SecretStr
+from pydantic import BeforeValidator, Field, SecretStr
 from starlette.testclient import TestClient
 
 from tars_settings import Live, Settings
@@ -18,12 +18,12 @@ from tests.ui.actions import control, expire_in, push, push_button, row, wait_fo
 
 SERVICE = "stt-worker"
 GROUP = "stt-worker@porto"
-PERMANENT = "hosts has a temporary value. The items that you keep become permanent."
+PERMANENT = "hosts has a temporary value, and this push makes its items permanent."
 
 
 class SttSettings(Settings, service=SERVICE, env_prefix="EDITED_"):
     token: SecretStr = SecretStr("")
-    logins: dict[str, SecretStr] = {}
+    logins: dict[str, SecretStr] = Field({}, json_schema_extra={"secret": True})
     options: dict[str, Any] = {}
     headers: dict[str, str] = {}
     hosts: list[str] = []
@@ -314,8 +314,10 @@ def test_the_review_warns_that_a_temporary_list_becomes_permanent(
     open_scope(page, scope)
     expect(control(page, "hosts")).to_have_value("standby")
     control(page, "hosts").fill("standby\nspare")
-    assert PERMANENT in page.get_by_role("form").inner_text()
-    push_and_wait(page)
+    expect(page.get_by_role("form")).to_contain_text(PERMANENT)
+    push(page)
+    page.get_by_role("button", name="Accept the loss").click()
+    expect(page.get_by_role("status")).to_contain_text("applied it")
     fleet.advance(601)
     assert member.current.hosts == ["standby", "spare"]
 
@@ -324,11 +326,13 @@ def test_the_review_does_not_warn_if_no_item_becomes_permanent(page: Page, fleet
     form = page.get_by_role("form")
     push_and_show(page, fleet, SERVICE, {"hosts": ["main"]})
     control(page, "hosts").fill("main\nspare")
+    expect(form.locator(".plan")).to_have_attribute("aria-busy", "false")
     assert PERMANENT not in form.inner_text()
     form.get_by_role("button", name="Discard").click()
 
     push_and_show(page, fleet, SERVICE, {"hosts": ["standby"]}, for_s=600)
     row(page, "hosts").get_by_role("button", name="Reset").click()
+    expect(form).to_contain_text("permanent value beneath it")
     assert PERMANENT not in form.inner_text()
 
     control(page, "hosts").fill("standby\nspare")

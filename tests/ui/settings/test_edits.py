@@ -141,7 +141,11 @@ def test_a_secret_is_sent_only_when_it_is_revealed(page: Page, address: str, ben
 
 
 def test_a_pasted_secret_loses_the_line_break_at_its_end(page: Page, workers: dict[str, WorkerProcess]) -> None:
-    control(page, "cloud.key").fill("open-sesame\n")
+    control(page, "microphone.device").fill("open-sesame\n")
+    page.keyboard.press("Control+A")
+    page.keyboard.press("Control+C")
+    control(page, "Discard the change to microphone.device").click()
+    control(page, "cloud.key").press("Control+V")
     push(page)
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     assert workers["hallway"].state.settings["cloud"]["key"].get_secret_value() == "open-sesame"

@@ -25,8 +25,8 @@ export function listEditor(setting, { list_syntax: syntax }, text, edit, props) 
   const switchMode = () => focusAfter(props.id, () => {
     if (hasLines) here().openLists.add(mode);
     else here().openLists.delete(mode);
-    if (edited) edited.lines = undefined;
-    model.update();
+    if (isTypedAsJson && !hasLines) edit(fromLines(lines), lines);
+    else model.update();
   });
   const label = hasLines ? "As JSON" : "As lines";
   const json = isTypedAsJson ? text : toJsonList(text);
