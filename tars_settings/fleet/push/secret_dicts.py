@@ -1,7 +1,7 @@
 """How a dict of secrets is shown to an editor: with its names, and a mask for each value.
 
 It is then edited by entry, like any other dict. It stays one mask, or *opaque*, unless every class says that its names
-are public.
+are public, and no name has an embedded password.
 """
 
 from collections.abc import Iterable
@@ -16,18 +16,22 @@ from tars_settings.mask import MASK, mask_value
 
 def has_public_names(snapshot: FleetSnapshot, scope: str, key: str) -> bool:
     """Return whether a setting is a dict of secrets in which only the values are secret."""
-    return {part.public_names for part in snapshot._scope_schema(scope).find(key)} == {True}
+    if {part.public_names for part in snapshot._scope_schema(scope).find(key)} != {True}:
+        return False
+    return not any(_has_password_in_name(it.value) for it in snapshot.select_settings(scope, [key]))
 
 
-def mask_entries(entries: dict[str, Any]) -> Any:
-    """Return a dict with a mask for each value, at any depth. A name with an embedded password is masked too."""
-    return mask_value(_mask_leaves(entries))
+def _has_password_in_name(value: Any) -> bool:
+    if not isinstance(value, dict):
+        return False
+    return any(mask_value(name) != name or _has_password_in_name(item) for name, item in value.items())
 
 
-def _mask_leaves(value: Any) -> Any:
+def mask_entries(value: Any) -> Any:
+    """Return a dict with a mask for each value, at any depth."""
     if not isinstance(value, dict):
         return MASK
-    return {name: _mask_leaves(item) for name, item in value.items()}
+    return {name: mask_entries(item) for name, item in value.items()}
 
 
 def show_entry_names(snapshot: FleetSnapshot, scope: str, settings: Iterable[Setting]) -> list[Setting]:

@@ -8,7 +8,16 @@ from msgspec import UNSET
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.push.cautions import Caution
 from tars_settings.fleet.snapshot import FleetSnapshot, format_line, is_same, mask_secrets, masked_keys
-from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at, put
+from tars_settings.protocol.merge import (
+    Assignment,
+    build_origins,
+    effective,
+    look_up,
+    merge,
+    origins_at,
+    put,
+    whole_keys_of,
+)
 from tars_settings.protocol.names import keys_above, names_in, overlap, quote_name, top_level_field
 from tars_settings.schema.model import options_of
 
@@ -56,6 +65,7 @@ class _Layers:
         self._origins = build_origins(applying)
         self._current = merge(applying)
         self._permanent = merge(it for it in applying if not it.for_s)
+        self._whole_keys = whole_keys_of(effective(it for it in applying if not it.for_s))
 
     def builds_on_temporary_list(self, key: str, items: list[Any]) -> bool:
         """Return whether a list is a temporary one with some changes. The unchanged list is kept on purpose."""
@@ -104,7 +114,8 @@ class _Layers:
     def _get_lasting(self, key: str) -> Any:
         """Return the permanent value at a key, or else its published default, or else UNSET."""
         pushed = look_up(self._permanent, key)
-        if pushed is not UNSET:
+        setting_key = self._snapshot._scope_schema(self._scope).enclosing_setting(key)
+        if pushed is not UNSET or setting_key in self._whole_keys:
             return pushed
         defaults: dict[str, Any] = {}
         for setting in self._snapshot.select_settings(self._scope, [key]):

@@ -42,13 +42,13 @@ def test_building_on_a_temporary_value_needs_a_ttl(
     tars_fleet.push("app", temporary, for_s=600)
     with pytest.raises(PushError, match="temporary"):
         tars_fleet.push("app", edited)
-    assert not tars_fleet.push("app", edited, for_s=600).warnings
+    assert not tars_fleet.push("app", edited, for_s=600).cautions
 
 
 @pytest.mark.parametrize("hosts", [["own", "guest"], ["own"], ["own", "new"], ["other"]])
 def test_keeping_ending_or_replacing_a_temporary_list_is_no_loss(tars_fleet: InMemoryFleet, hosts: list[str]) -> None:
     tars_fleet.push("app", {"hosts": ["own", "guest"]}, for_s=600)
-    assert not tars_fleet.push("app", {"hosts": hosts}).warnings
+    assert not tars_fleet.push("app", {"hosts": hosts}).cautions
 
 
 def test_an_unset_names_the_value_beneath_a_temporary_one(tars_fleet: InMemoryFleet) -> None:

@@ -134,7 +134,9 @@ class Case:
     def _draw_layer(self, *, is_to_group: bool) -> list[Push]:
         value = self.draw(self.shape)
         if isinstance(value, dict) and self.random.random() < 0.6:
-            return [Push(is_to_group, (name,), item) for name, item in value.items()]
+            pushes = [Push(is_to_group, (name,), item) for name, item in value.items()]
+            # An edit of a dict with secret names replaces all its entries, and the rollback would sort them.
+            return pushes[:1] if SKIP_MOVES_OF_DOTTED_ENTRIES and self.kind.has_secret_names else pushes
         return [Push(is_to_group, (), value)]
 
     def draw_intention(self, held: Any, *, can_stop: bool) -> Intention:

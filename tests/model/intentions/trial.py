@@ -6,12 +6,13 @@ tells types and orders apart.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import reduce
 from operator import getitem
 from types import new_class
 from typing import Any
 
-from pydantic import TypeAdapter, create_model
+from pydantic import TypeAdapter, ValidationError, create_model
 
 from tars_settings import PushError, Settings
 from tars_settings.protocol.names import quote_name
@@ -124,4 +125,9 @@ class Trial:
         assert not (is_right_now and repr(self.edited.held) == self._expected()), "refused, but a dotted push works"
 
     def _expected(self) -> str:
-        return repr(self.intention.apply_to(self._untouched.held))
+        expected = self.intention.apply_to(self._untouched.held)
+        # A worker fills in the defaults of a model. If the value is invalid, no worker can hold what the user meant.
+        with suppress(ValidationError):
+            if self.case.shape[-1] == "model":
+                expected = to_plain(TypeAdapter(self.case.kind.annotation).validate_python(expected))
+        return repr(expected)

@@ -33,7 +33,7 @@ class SttSettings(Settings, service=SERVICE, env_prefix="EDITED_"):
 
 
 class TtsSettings(Settings, service="tts-worker", env_prefix="EDITED_"):
-    logins: dict[str, SecretStr] = {}
+    logins: dict[str, SecretStr] = Field({}, json_schema_extra={"secret": True})
 
 
 Worker = Live[SttSettings]
@@ -351,6 +351,7 @@ def test_a_rollout_has_no_command_until_it_has_a_canary(page: Page) -> None:
 
 
 def test_the_only_item_of_a_list_keeps_its_comma_in_json(page: Page, member: Worker) -> None:
+    control(page, "As JSON, hosts").click()
     control(page, "hosts").fill('["a,b"]')
     push_and_wait(page)
     assert member.current.hosts == ["a,b"]

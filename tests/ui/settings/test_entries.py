@@ -154,9 +154,9 @@ def test_a_groups_own_secret_can_be_reset_after_another_is_rotated(
     fleet.push("stt-worker", {"logins.mail": "rotated"})
     open_scope(page, "stt-worker@oslo")
     control(page, "Show").select_option("changed")
-    expect(page.locator(".settings .name")).to_have_text(["logins"])
+    expect(page.locator(".settings .name")).to_have_text(["logins", "pay"])
     expect(row(page, "logins").locator(".chip")).to_have_count(0)
-    row(page, "logins").get_by_role("button", name="Reset").click()
+    control(page, "Reset all, logins").click()
     push_and_wait(page)
     assert list(live.current.logins) == ["mail"]
 

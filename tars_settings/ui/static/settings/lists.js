@@ -10,6 +10,7 @@ import { MAX_LINES, PLAIN } from "./controls.js";
  * Render the field of a list. The type, the value and the link choose between lines and JSON. Typed text never does.
  * @param {SettingAnswer} setting
  * @param {Row} row
+ * @returns {{beside?: object, below?: object, link?: object, isGroup?: boolean}}
  */
 export function listEditor(setting, { list_syntax: syntax }, text, edit, props) {
   const { key } = setting.info;
