@@ -169,10 +169,12 @@ class Case:
         return self._draw_change((*path, name), value[name])
 
     def _can_target(self, path: tuple[str, ...], siblings: list[str]) -> bool:
-        is_dotted = any(push.path == path and push.is_to_group == self.is_in_group for push in self.pushes)
-        if SKIP_MOVES_OF_DOTTED_ENTRIES and is_dotted and path[-1] != siblings[-1]:
+        if SKIP_MOVES_OF_DOTTED_ENTRIES and self._is_dotted(path) and path[-1] != siblings[-1]:
             return False
         return not self.kind.is_secret or path[0] in self.pushed_names
+
+    def _is_dotted(self, path: tuple[str, ...]) -> bool:
+        return any(push.path == path and push.is_to_group == self.is_in_group for push in self.pushes)
 
     @property
     def pushed_names(self) -> list[str]:
@@ -185,6 +187,9 @@ class Case:
     def draw_other_entry(self, held: Any, intention: Intention, *, is_to_group: bool) -> Push | None:
         """Return a push to an entry that the intention does not touch, if there is one."""
         if self.shape[0] != "dict":
+            return None
+        # The colleague's entry would move behind the user's, which would then no longer be the last.
+        if SKIP_MOVES_OF_DOTTED_ENTRIES and is_to_group == self.is_in_group and self._is_dotted(intention.path[:1]):
             return None
         names = [name for name in held if (name,) != intention.path[:1]]
         if not names:
