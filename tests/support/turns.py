@@ -66,10 +66,10 @@ class Turns:
 
     def expire(self) -> None:
         """Let as much time pass as a turn may take."""
-        signal = self._fleet.session.client.signal
-        with signal.lock:
+        notifier = self._fleet.session.client.signal
+        with notifier.lock:
             self._now_s += publisher.TIMEOUT_S
-            signal.notify()
+            notifier.notify()
 
     @contextmanager
     def installed(self) -> Iterator[None]:
