@@ -55,9 +55,13 @@ def run_in_shell(block: Block, broker: Mosquitto) -> subprocess.CompletedProcess
 
 
 def read_signed_messages(broker: Mosquitto) -> dict[str, bytes]:
-    """Return the trust document and the journals that the broker retains, by topic."""
+    """Return the trust document, the journals and the manifests that the broker retains, by topic."""
     retained = broker.retained().items()
-    return {topic: payload for topic, payload in retained if topic == TOPICS.trust or TOPICS.parse_journal(topic)}
+    return {
+        topic: payload
+        for topic, payload in retained
+        if topic == TOPICS.trust or TOPICS.parse_journal(topic) or TOPICS.is_manifest(topic)
+    }
 
 
 @pytest.mark.timeout(240)
@@ -80,7 +84,7 @@ def test_the_steps_finish_a_rotation_that_forged_reports_have_blocked(
         assert healthy.current.vad_threshold == 0.6
 
     signed = read_signed_messages(broker)
-    assert len(signed) == 2, "the trust document and Ann's journal"
+    assert len(signed) == 3, "the trust document, and Ann's journal and manifest"
     assert "Timed out" in run_in_shell(delete_reports, broker).stderr
     assert broker.retained() == signed
 

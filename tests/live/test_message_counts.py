@@ -46,9 +46,13 @@ def broker() -> Iterator[Mosquitto]:
 
 
 def read_messages(broker: Mosquitto) -> list[str]:
-    """Return the kinds of all messages that the broker got, as soon as all clients have left."""
+    """Return the kinds of all messages that the broker got, except manifests, as soon as all clients have left."""
     wait_until(lambda: broker.log.count("New client ") == len(re.findall("Client .* (closed|disconn)", broker.log)))
     topics = re.findall("Received PUBLISH from .*'system/config/(.*)'", broker.log)
+    # A manifest follows the first push to a scope, in a race with the worker's acknowledgement.
+    manifests = [topic for topic in topics if "/_manifest/" in topic]
+    assert len(manifests) == len({topic for topic in topics if "_" not in topic})
+    topics = [topic for topic in topics if topic not in manifests]
     return [
         kind[1] if (kind := re.search("_(trust|schema|status|ask|answer)", topic)) else "journal" for topic in topics
     ]
