@@ -14,7 +14,7 @@ from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import MAX_OUTLIER_NAMES, OutlierReason, Outliers, Setting
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
+from tars_settings.protocol.merge import Assignment, PushId, effective, merge, without_removed
 from tars_settings.protocol.names import ALL
 
 
@@ -86,6 +86,20 @@ class ScopeUsage:
         """Yield the workers of a share."""
         for view in share.views:
             yield from self._views[view]
+
+    def find_holders(self, key: str) -> dict[tuple[PushId, str], set[str]]:
+        """Return the workers that are known to use each override of a setting, by its push and the key that it sets.
+
+        That key is the setting's, or an entry's: a push of `limits.ann` overrides only a part of the setting `limits`.
+        """
+        holders = defaultdict[tuple[PushId, str], set[str]](set)
+        for view in self._overridden.get(key, ()):
+            holding = view.holding(key)
+            if self._find_obstacle(holding, key):
+                continue
+            for origin in holding.origins:
+                holders[origin.push, max(origin.key, key, key=len)].update(it.name for it in self._views[view])
+        return holders
 
     def add_to(self, setting: Setting) -> Setting:
         """Return a setting with the fields that tell whether workers hold its value."""
