@@ -116,6 +116,34 @@ def test_status_and_push_name_the_reported_source(ann: Person, workers: Workers)
         assert row(ann, "port").startswith("set on 1 worker integer above 0 assignment")
 
 
+def test_status_has_one_row_for_the_local_overrides_of_a_worker(ann: Person, join: Join) -> None:
+    keys = [f"n{number:02}" for number in range(27)]
+    fields: dict[str, Any] = dict.fromkeys(keys, (int, 0))
+
+    class Base(Settings, service="api", env_prefix="API_"):
+        pass
+
+    large = create_model("Large", __base__=Base, **fields)
+    join("many", large, **{f"API_{key.upper()}": "1" for key in keys})
+    join("two", large, API_N00="1", API_N01="1")
+    ann.type("push", "api", *(f"{key}=2" for key in keys))
+    rows = [" ".join(line.split()) for line in ann.type("status").splitlines() if "overrides" in line]
+    assert rows == [
+        f"api@many ready overrides {', '.join(keys[:10])} and 17 more (--json lists all): its environment sets them",
+        "api@two ready overrides n00, n01: its environment sets them",
+    ]
+    assert ann.read("status")["workers"][0]["notes"] == [f"overrides {key}: its environment sets it" for key in keys]
+
+
+def test_status_names_the_source_of_each_local_override(ann: Person, workers: Workers) -> None:
+    with patch.dict(os.environ, workers.environment("one"), API_PORT="1"), tars_settings.join(Api(url="http://db")):
+        workers.wait_for("one", "api")
+        ann.type("push", "api", "url=other", "port=2")
+        (line,) = [line for line in ann.type("status").splitlines() if "overrides" in line]
+        assert "overrides url: an argument sets it" in line
+        assert "overrides port: its environment sets it" in line
+
+
 def test_a_source_below_the_fleet_counts_until_a_value_is_pushed(ann: Person, join: Join) -> None:
     class Weak(Settings, service="api"):
         port: int = 587
