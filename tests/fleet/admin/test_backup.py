@@ -148,7 +148,7 @@ def test_a_comparison_names_the_revision_that_restores_the_export(owner: InMemor
     owner.push("api", {"rate": 3})
     owner.keys.revoke("bob")
     assert compare_export(export, owner.config.require_fleet_key(), owner.snapshot()) == [
-        ("api", 2, ["rate"], 2),
-        ("same", 1, [], None),
-        ("web", 1, ["rate"], None),
+        ("api", 2, ["rate"], [], 2),
+        ("same", 1, [], [], None),
+        ("web", 1, ["rate"], [], None),
     ]
