@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 
 from tars_settings import Settings
 from tests.support.command_line import Person
@@ -143,3 +143,40 @@ def test_list_tells_equal_temporary_and_unconfirmed_overrides_apart(ann: Person,
         (30, "", 3),
         (30, "x", 3),
     ]
+
+
+@pytest.mark.in_memory
+def test_list_counts_only_the_holders_of_each_value_of_a_scope(ann: Person, join: Join) -> None:
+    class Strict(App, service="app"):
+        poll_s: int = Field(default=30, le=50)
+
+    lives = [
+        join(name, model, TARS_SETTINGS_GROUPS="lyon") for name, model in {"a": App, "b": App, "c": Strict}.items()
+    ]
+    ann.type("push", "app@lyon", "poll_s=40")
+    ann.type("push", "app@lyon", "poll_s=60", "--force", exit_code=1)
+    assert [live.current.poll_s for live in lives] == [60, 60, 40]
+    assert "lyon sets 40 (unconfirmed); lyon sets 60 (rejected by some)" in ann.type("list", "app")
+
+
+@pytest.mark.in_memory
+def test_list_shows_the_field_that_has_replaced_a_part_of_a_model(ann: Person, join: Join) -> None:
+    live = join("a", App, TARS_SETTINGS_GROUPS="lyon")
+    ann.type("push", "app@lyon", 'retry:={"tries": 5}')
+    ann.type("push", "app@lyon", "retry.tries=7")
+    assert live.current.retry.tries == 7
+    assert "lyon keeps 7 (1 worker)" in ann.type("list", "app")
+
+
+@pytest.mark.in_memory
+def test_a_push_and_its_preview_say_which_kept_values_are_temporary(ann: Person, join: Join) -> None:
+    join("a", App)
+    join("b", App)
+    join("c", App, TARS_SETTINGS_GROUPS="lyon")
+    ann.type("push", "app@a", "poll_s=1", "--for", "10m")
+    ann.type("push", "app@b", "poll_s=1")
+    ann.type("push", "app@lyon", "poll_s=2")
+    ann.type("push", "app@lyon", "poll_s=3", "--for", "10m")
+    expected = ["app@a keeps 1 (temporary)", "app@b keeps 1", "lyon keeps 3 (temporary, 1 worker)"]
+    assert sorted(impacts(ann.type("push", "app", "poll_s=60", "--dry-run"))) == expected
+    assert sorted(impacts(ann.type("push", "app", "poll_s=60"))) == expected
