@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from io import StringIO
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 from unittest.mock import patch
 
 import pytest
@@ -219,3 +219,25 @@ def test_the_list_of_services_marks_one_that_has_stopped(ann: Person, workers: W
     live.close()
     wait_until(lambda: "1 (offline)" in on_terminal(ann, "list"))
     assert "offline" not in ann.type("list"), "a script may parse the number"
+
+
+def test_a_terminal_lists_only_the_changed_settings_of_a_large_class(ann: Person, workers: Workers) -> None:
+    class Base(Settings, service="large", env_prefix="LARGE_"):
+        pass
+
+    keys = [f"n{number:03}" for number in range(101)]
+    fields: dict[str, Any] = dict.fromkeys(keys, (int, 0))
+    workers.join("one", create_model("Large", __base__=Base, **fields), LARGE_N003="1")
+    ann.type("push", "large", "n001=1")
+    ann.type("push", "large@later", "n002=1", "--force")
+
+    def listed(output: str) -> list[str]:
+        return [key for key in keys if key in output]
+
+    output = on_terminal(ann, "list large")
+    assert listed(output) == ["n001", "n002", "n003"]
+    assert "Use --all to show 98 more settings." in output
+    assert listed(on_terminal(ann, "list large n050")) == ["n050"]
+    assert listed(on_terminal(ann, "list large --all")) == keys
+    assert listed(on_terminal(ann, "list large --json")) == keys
+    assert listed(ann.type("list", "large")) == keys
