@@ -13,6 +13,7 @@ from msgspec import UNSET
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, Holding, WorkerView
+from tars_settings.fleet.snapshot.push_obstacles import find_kept_entries, infer_shadows
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name
 from tars_settings.protocol.status import LocalKeys, Shadow
@@ -115,10 +116,10 @@ class Prediction:
     def _find_overrides(self, keys: Sequence[str]) -> Iterator[Cause]:
         """Yield the scopes that override the pushed keys."""
         view = self._contested
-        accepted = view.infer_shadows(self._scope, keys, view.accepted_index)
+        accepted = infer_shadows(view, self._scope, keys, view.accepted_index)
         # This push may make a worker accept values that it has rejected so far, which can change the overrides. So find
         # the overrides a second time, as if the worker accepted everything.
-        retried = view.infer_shadows(self._scope, keys, view.pushed_index) if view.has_rejections else accepted
+        retried = infer_shadows(view, self._scope, keys, view.pushed_index) if view.has_rejections else accepted
         for key in keys:
             yield from self._describe_override(key, accepted.get(key, []), retried.get(key, []))
 
@@ -142,7 +143,7 @@ class Prediction:
 
         Empty if any part of them is secret, because the name of an entry can be secret too.
         """
-        entries = self._after.find_kept_entries(self._scope, key)
+        entries = find_kept_entries(self._after, self._scope, key)
         value = look_up(merge(entries), key)
         return entries if entries and self._outcome.mask(key, value) == value else []
 

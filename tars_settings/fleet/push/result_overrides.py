@@ -10,6 +10,7 @@ from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.field_index import FieldIndex, index_by_field
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.holdings import WorkerView
+from tars_settings.fleet.snapshot.push_obstacles import find_push_overrides, find_stronger_scopes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
@@ -73,7 +74,7 @@ def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collecti
 
 
 def _find_overrides(view: WorkerView, scope: str, keys: Collection[str]) -> set[WorkerKey]:
-    return {WorkerKey(override.source, override.key) for override in view.find_overrides(scope, keys)}
+    return {WorkerKey(override.source, override.key) for override in find_push_overrides(view, scope, keys)}
 
 
 def _find_under_other_names(view: WorkerView, scope: str, keys: Collection[str], renames: Renames) -> set[WorkerKey]:
@@ -81,7 +82,7 @@ def _find_under_other_names(view: WorkerView, scope: str, keys: Collection[str],
     found = set()
     for key in keys:
         for name in renames.names_of(key)[1:]:
-            for source in view.find_stronger_scopes(scope, name):
+            for source in find_stronger_scopes(view, scope, name):
                 found.add(WorkerKey(source, key))
     return found
 
