@@ -147,7 +147,7 @@ def _measure_month(directory: Path, options: Options, keepalive_s: int | None, *
 
 def _drop_connection(live: Live, proxy: Proxy) -> None:
     """Cut the worker's connection, and block until it has caught up on a new one."""
-    client = live._worker.client
+    client = live.latest_run.worker.client
     catch_ups = client.peer.completed_catch_ups
     proxy.wait_until_quiet(LAST_ACK_S)
     client.hurry_until(math.inf)  # The backoff counts real time, in which these sessions are short.
@@ -158,7 +158,7 @@ def _drop_connection(live: Live, proxy: Proxy) -> None:
 
 def _advance(live: Live, clock: FakeClock, proxy: Proxy, duration_s: float) -> None:
     """Advance the clock, and let the worker finish each exchange that falls due."""
-    worker, end_s = live._worker, clock.monotonic() + duration_s
+    worker, end_s = live.latest_run.worker, clock.monotonic() + duration_s
 
     def until_next_timer_s() -> float:
         with worker.client.signal.lock:

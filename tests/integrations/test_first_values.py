@@ -4,8 +4,9 @@ from contextlib import closing
 
 import pytest
 
-from tars_settings import Live, join
+from tars_settings import join
 from tars_settings.integrations.wsgi import SettingsMiddleware
+from tars_settings.live.run.run import Run
 from tars_settings.live.worker import LocalWorker
 from tests.support.held_callbacks import without_callback_wait
 from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
@@ -17,8 +18,8 @@ from tests.support.waiting import wait_until
 def app(fleet, operator, set_runtime, slow_loads, monkeypatch):
     """A server on a new host, which has read the default model, and is now loading the pushed one."""
     set_runtime(fleet.broker.url, callback_wait_s=0.01)
-    monkeypatch.setattr("tars_settings.live.live.MAX_STARTUP_WAIT_S", 60)
-    monkeypatch.setattr("tars_settings.live.live.CACHED_WAIT_S", 60)
+    monkeypatch.setattr("tars_settings.live.run.start_steps.MAX_STARTUP_WAIT_S", 60)
+    monkeypatch.setattr("tars_settings.live.run.start_steps.CACHED_WAIT_S", 60)
     operator.push("stt", {"model": "base"}, force=True)
     hold("base")
     assert Stt().model == "tiny"
@@ -29,11 +30,11 @@ def app(fleet, operator, set_runtime, slow_loads, monkeypatch):
     link = StallingLink()
     link.stalls_at = lambda _: True
 
-    def resume_and_wait(timeout_s):
+    def resume_and_wait(run, timeout_s, wait=Run.wait_until_ready):
         link.resume()
-        return Live.wait_until_ready(live, timeout_s)
+        return wait(run, timeout_s)
 
-    monkeypatch.setattr(live, "wait_until_ready", resume_and_wait)
+    monkeypatch.setattr(Run, "wait_until_ready", resume_and_wait)
     with link.installed(fleet.broker.url), closing(live):
         app = SettingsMiddleware(lambda _environ, _start_response: [], live)
         wait_until(lambda: has_begun("base") and follow(operator).running)

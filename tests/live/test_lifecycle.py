@@ -180,6 +180,21 @@ def test_a_watch_ends_with_its_run(live):
     assert list(changes) == []
 
 
+def test_a_wait_ends_with_its_run(fleet, live):
+    async def main():
+        wait = asyncio.create_task(live.start().wait_until_ready_async())
+        await asyncio.sleep(0)
+        live.close()
+        fleet.broker.start()
+        fleet.publish_trust()
+        # This blocks the loop, so the first wait goes on only once the next run is ready.
+        assert live.start().wait_until_ready(60)
+        assert not await wait
+
+    fleet.broker.kill()
+    asyncio.run(main())
+
+
 def test_a_lasting_async_callback_runs_on_the_loop_of_each_start(live):
     loops = Queue()
 
@@ -270,7 +285,7 @@ def test_threads_that_start_together_share_one_run():
 def test_blocks_in_several_threads_keep_each_other_running(tars_fleet, live):
     def work(_):
         with live:
-            return not live.binding.is_closed
+            return live.is_running
 
     with ThreadPoolExecutor(4) as pool:
         assert all(pool.map(work, range(40)))

@@ -47,6 +47,8 @@ COMPILED_MODULES = (
     "live.fetch",
     "live.live",
     "live.process.crash_detection",
+    "live.run.run",
+    "live.run.start_steps",
     "logs",
     "settings.fingerprints.digests",
     "settings.fingerprints.source_code",

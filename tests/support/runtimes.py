@@ -54,6 +54,6 @@ def call_when_idle(action: Callable[[Connection], object]) -> type[Connection]:
 
 def change_runtime(member: Fleet | Live[Any], **changes: Any) -> None:
     """Replace fields in the runtime of one running operator or worker."""
-    owner = member._session if isinstance(member, Fleet) else member._worker
+    owner = member._session if isinstance(member, Fleet) else member.latest_run.worker
     assert owner
     owner.client.runtime = replace(owner.client.runtime, **changes)

@@ -15,6 +15,7 @@ from tars_settings import Fleet, Live
 from tars_settings.connection.fork import clients
 from tars_settings.live.binding.binding import Binding
 from tars_settings.live.reports import query_responder
+from tars_settings.live.run.run import Run
 from tars_settings.live.start import fetch_handover
 from tars_settings.live.work import shared_counts
 from tars_settings.live.worker import LocalWorker
@@ -25,12 +26,12 @@ from tests.support.waiting import wait_until
 
 def wake(live: Live[Any]) -> None:
     """Make the worker read its clock."""
-    live._worker.client.wake()
+    live.latest_run.worker.client.wake()
 
 
 def catch_up(live: Live[Any]) -> None:
     """Block until the worker has received everything that the broker has sent so far."""
-    client = live._worker.client
+    client = live.latest_run.worker.client
     with client.signal.lock:
         completed = client.peer.completed_catch_ups
         client.skip_backoff()
@@ -42,7 +43,7 @@ def catch_up(live: Live[Any]) -> None:
 
 def reconnect(live: Live[Any]) -> None:
     """Drop the worker's connection, and block until it has begun another."""
-    client = live._worker.client
+    client = live.latest_run.worker.client
     first_transport = client.transport
     client.send(Disconnected("the network is down"))
     wait_until(lambda: client.transport not in (None, first_transport))
@@ -55,7 +56,7 @@ def reload_and_wait(live: Live[Any]) -> None:
 
 def is_read_back_finished(live: Live[Any]) -> bool:
     """Return whether the worker plans neither to check nor to repair its retained status."""
-    rule = live._worker._publisher._read_back
+    rule = live.latest_run.worker._publisher._read_back
     return rule.next_s == math.inf and not rule.needs_repair
 
 
@@ -72,8 +73,8 @@ def record_states(monkeypatch: pytest.MonkeyPatch, record: Callable[[Any], None]
 
 def run_before_registration(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
     """Call *action* whenever a handle has read the settings that a callback begins with, but has not added it yet."""
-    add_callback = Live._add_callback
-    monkeypatch.setattr(Live, "_add_callback", lambda *arguments: (action(), add_callback(*arguments))[1])
+    add_callback = Run.add_callback
+    monkeypatch.setattr(Run, "add_callback", lambda *arguments: (action(), add_callback(*arguments))[1])
 
 
 def run_before_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
@@ -90,15 +91,15 @@ def run_during_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[],
 
 def hold_after_waking(monkeypatch: pytest.MonkeyPatch, live: Live[Any], until: Callable[[], object]) -> None:
     """Stop the next update as soon as it has woken the application, and let it go on when *until* holds."""
-    old, notify = live.current, live._notifier.notify
+    old, notify = live.current, live.latest_run.binding.notifier.notify
 
     def notify_and_wait() -> None:
         notify()
         if live.current is not old:
             wait_until(until)
-            monkeypatch.setattr(live._notifier, "notify", notify)
+            monkeypatch.setattr(live.latest_run.binding.notifier, "notify", notify)
 
-    monkeypatch.setattr(live._notifier, "notify", notify_and_wait)
+    monkeypatch.setattr(live.latest_run.binding.notifier, "notify", notify_and_wait)
 
 
 def count_threads_in(function: Callable[..., Any]) -> int:
@@ -117,27 +118,27 @@ def wait_for_rounds(live: Live[Any], fleet: Fleet) -> None:
 
 def get_cipher(live: Live[Any]) -> Cipher:
     """Return the cipher of the worker's messages."""
-    return live._worker.client.peer.store.cipher
+    return live.latest_run.worker.client.peer.store.cipher
 
 
 def has_waited_after_a_crash(live: Live[Any]) -> bool:
     """Return whether the worker's start waited for the broker, because the previous process crashed."""
-    return live._worker.startup_wait_s > 0
+    return live.latest_run.worker.startup_wait_s > 0
 
 
 def get_next_timer_s(live: Live[Any]) -> float:
     """Return in how many seconds the worker wakes up by itself to check its status."""
-    return live._worker.next_timer_s - live._worker.client.runtime.clock.monotonic()
+    return live.latest_run.worker.next_timer_s - live.latest_run.worker.client.runtime.clock.monotonic()
 
 
 def wait_for_state(live: Live[Any], condition: Callable[[], object]) -> None:
     """Block until *condition* holds after a step of the worker."""
-    live._worker.client.signal.wait(condition)
+    live.latest_run.worker.client.signal.wait(condition)
 
 
 def wait_until_reported(live: Live[Any]) -> None:
     """Block until the worker no longer delays a report of new settings."""
-    wait_for_state(live, lambda: not live._worker.client.has_new_settings)
+    wait_for_state(live, lambda: not live.latest_run.worker.client.has_new_settings)
 
 
 def forget_own_stale_starts() -> None:

@@ -13,14 +13,14 @@ from tests.support.worker_internals import catch_up
 
 def stop_completely(live: Live[Any]) -> None:
     """Shut a worker down, and wait until it has disconnected and released its name."""
-    worker = live._worker
+    worker = live.latest_run.worker
     live.close()
     assert worker is None or worker.client.wait_until_stopped(30)
 
 
 def get_last_will(live: Live[Any]) -> Publish:
     """Return the message that the broker publishes if the worker loses its connection."""
-    return live._worker.last_will()
+    return live.latest_run.worker.last_will()
 
 
 def wait_for_subscriptions(live: Live[Any]) -> None:
@@ -30,7 +30,7 @@ def wait_for_subscriptions(live: Live[Any]) -> None:
 
 def full_disk(live: Live[Any]) -> AbstractContextManager[object]:
     """Let every attempt of a worker to save its values fail inside the block."""
-    return patch.object(live._worker, "save", side_effect=OSError(28, "No space left on device"))
+    return patch.object(live.latest_run.worker, "save", side_effect=OSError(28, "No space left on device"))
 
 
 def plan_without_backoff(schedule: Schedule, topic: str, now_s: float, delay_s: float = 0.0) -> None:
@@ -41,14 +41,14 @@ def plan_without_backoff(schedule: Schedule, topic: str, now_s: float, delay_s: 
 
 def exit_without_closing(live: Live[Any]) -> None:
     """End a worker as the library's own `atexit` handler does."""
-    live._worker.client.close()
-    assert live._worker.client.wait_until_stopped(30)
+    live.latest_run.worker.client.close()
+    assert live.latest_run.worker.client.wait_until_stopped(30)
     live.close()  # Only frees the worker's place in this process.
 
 
 def take_first_name(live: Live[Any]) -> None:
     """Let an additional process take the vacant first name of its host without the usual delay."""
-    worker = live._worker
+    worker = live.latest_run.worker
     succession = worker.process._succession
     succession._vacancy = succession._process.find_vacancy()
     succession.next_s = 0.0
@@ -59,7 +59,7 @@ def take_first_name(live: Live[Any]) -> None:
 
 def react_at_once(live: Live[Any], reaction: Callable[[], object]) -> None:
     """Run *reaction* as an application would whose thread takes over at the moment that a change wakes it."""
-    notify, seen = live._notifier.notify, live.current
+    notify, seen = live.latest_run.binding.notifier.notify, live.current
 
     def notify_and_react() -> None:
         nonlocal seen
@@ -68,4 +68,4 @@ def react_at_once(live: Live[Any], reaction: Callable[[], object]) -> None:
             seen = live.current
             reaction()
 
-    live._notifier.notify = notify_and_react
+    live.latest_run.binding.notifier.notify = notify_and_react

@@ -164,7 +164,7 @@ def test_an_exit_on_a_change_is_acknowledged_although_another_class_still_valida
     update.wait_until_reached()
     live.close()
     closed = threads.submit(plugin.close)
-    wait_until(lambda: plugin.binding.is_closed)
+    wait_until(lambda: not plugin.is_running)
     update.opened.set()
     closed.result()
     assert pushed.result().applied
@@ -191,7 +191,7 @@ def test_a_close_during_on_change_loses_no_acknowledgement(operator, threads, mo
 
 
 def test_a_start_that_is_interrupted_before_its_callbacks_does_not_silence_the_worker(operator, monkeypatch):
-    monkeypatch.setattr("tars_settings.live.live.set_stale_start", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr("tars_settings.live.run.start_steps.set_stale_start", Mock(side_effect=KeyboardInterrupt))
     live = join(Api)
     live.on_change(divide)
     with pytest.raises(KeyboardInterrupt):

@@ -113,7 +113,7 @@ with join(Lenient) as live, join(Api):
 
 def test_a_push_that_arrives_during_shutdown_is_neither_applied_nor_failed(operator: Fleet, start: Start) -> None:
     code = """
-from tars_settings.live import live as module
+from tars_settings.live.run import run as module
 
 def leave_after_push(worker, joined, leave=module.leave_worker, **options):
     print("ready", flush=True)
@@ -191,7 +191,7 @@ stop = threading.Event()
 
 def fail(change):
     stop.set()
-    wait_for_state(live, lambda: live._worker.client.is_closed)
+    wait_for_state(live, lambda: live.latest_run.worker.client.is_closed)
     raise ValueError
 
 with join(Api) as live:

@@ -162,7 +162,7 @@ def test_a_renamed_process_keeps_its_number_from_a_third_one_after_a_crash(
 def test_a_process_that_never_closes_its_settings_frees_its_number(tars_fleet: InMemoryFleet) -> None:
     live = tars_fleet.join(Api)
     second = claim_process_number(Path(os.environ["TARS_SETTINGS_STATE_DIR"]), "api@test")
-    live._worker.client.close()  # As the library's `atexit` handler does.
+    live.latest_run.worker.client.close()  # As the library's `atexit` handler does.
     wait_until(lambda: second.find_vacancy() is not None)
     second.release()
 

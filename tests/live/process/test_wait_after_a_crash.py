@@ -60,7 +60,7 @@ def test_a_later_class_still_waits_for_a_required_value(monkeypatch):
             timeouts_s.append(timeout_s)
 
     timeouts_s = []
-    monkeypatch.setattr("tars_settings.live.live.MAX_STARTUP_WAIT_S", float("inf"))
+    monkeypatch.setattr("tars_settings.live.run.start_steps.MAX_STARTUP_WAIT_S", float("inf"))
     with join(Api), replace_own_waits(give_up), pytest.raises(ValidationError, match="realm"):
         join(Login).start()
     assert timeouts_s == [float("inf")]
@@ -86,6 +86,12 @@ def test_a_class_that_joins_during_the_wait_waits_until_its_end(monkeypatch):
     with closing(join(Database)) as second, ThreadPoolExecutor() as threads, join(Api):
         starts.pop().result()
     assert was_over == [False, True]
+
+
+def test_a_start_still_has_settings_after_a_close_during_the_wait():
+    live = join(Api)
+    with closing(live), replace_own_waits(lambda *_: live.close()):
+        assert live.start().current.rate == 1
 
 
 def test_a_start_after_an_interrupted_wait_acknowledges_pushes(fleet):

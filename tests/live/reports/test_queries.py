@@ -131,7 +131,7 @@ def test_local_inputs_include_the_dotenv_file_of_a_nested_class(tars_fleet, tmp_
 
 @pytest.mark.parametrize(("grant", "is_permitted"), [("app.rate", True), ("other", False)])
 def test_a_worker_validates_and_reveals_nothing_for_an_operator_without_a_grant(tars_fleet, grant, is_permitted):
-    bindings = [tars_fleet.join(App).binding]
+    bindings = [tars_fleet.join(App).latest_run.binding]
 
     def answer(**fields):
         query, writer = Query("app@test", "id", address="", **fields), Writer("ben", "ab" * 32, (grant,))

@@ -9,7 +9,7 @@ import pytest
 from tars_settings import BrokerError, Settings, fetch, join
 from tars_settings.errors import NotReady
 from tars_settings.integrations import asgi, wsgi
-from tars_settings.live import live as live_module
+from tars_settings.live.run import start_steps
 from tars_settings.protocol.events import Received, Subscribed
 from tests.support.stalling_link import StallingLink
 from tests.support.waiting import wait_until
@@ -47,8 +47,8 @@ def start(request, monkeypatch):
     """Starts the application, and returns its rate. By default, it soon gives up on the broker."""
 
     def start(wait_s=0.1):
-        monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", wait_s)
-        monkeypatch.setattr(live_module, "CACHED_WAIT_S", 0.1)
+        monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", wait_s)
+        monkeypatch.setattr(start_steps, "CACHED_WAIT_S", 0.1)
         return request.param(wait_s)
 
     return start
@@ -170,7 +170,7 @@ def test_without_a_lifespan_requests_fail_until_the_broker_is_back(fleet, monkey
 
     push(fleet, "app", rate=PUSHED)
     fleet.broker.stop()
-    monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", 0.1)
+    monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", 0.1)
     served = []
     with closing(join(App)) as live:
         app = asgi.SettingsMiddleware(route, live)
@@ -180,7 +180,7 @@ def test_without_a_lifespan_requests_fail_until_the_broker_is_back(fleet, monkey
         assert isinstance(live.current, NotReady)
 
         fleet.broker.start()
-        monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", 60)
+        monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", 60)
         asyncio.run(app({"type": "http"}, None, None))
     assert served == [PUSHED]
 

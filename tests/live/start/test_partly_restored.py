@@ -8,7 +8,7 @@ import pytest
 
 from tars_settings import BrokerError, Settings, fetch, join
 from tars_settings.integrations import wsgi
-from tars_settings.live import live as live_module
+from tars_settings.live.run import start_steps
 from tests.support.waiting import wait_until
 
 DEFAULT, PUSHED = 30, 365
@@ -48,7 +48,7 @@ def test_a_new_host_refuses_to_start_until_the_journal_is_restored(partly_restor
     with pytest.raises(BrokerError, match=GAP):
         fetch(Job, timeout_s=1)
 
-    monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", 1)
+    monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", 1)
     with closing(join(Job)) as live, pytest.raises(BrokerError, match=GAP):
         wsgi.SettingsMiddleware(lambda *_: [], live)
 

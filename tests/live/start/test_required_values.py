@@ -14,7 +14,7 @@ from pydantic_settings import PydanticBaseSettingsSource
 from tars_settings import Fleet, FleetSettingsSource, Settings, fetch, join
 from tars_settings.connection import backoff
 from tars_settings.connection.mqtt import Connection
-from tars_settings.live import live as live_module
+from tars_settings.live.run import start_steps
 from tars_settings.protocol.events import Received
 from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime, SkippingClock, call_when_idle
@@ -72,7 +72,7 @@ class DemandedByLocalValue(Api):
 
 @pytest.fixture(autouse=True)
 def _endless_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", FOREVER_S)
+    monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", FOREVER_S)
 
 
 @pytest.fixture(params=["fetch", "join"])
@@ -80,7 +80,7 @@ def load(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Loa
     """Return the first settings of a class, given how long to wait for the broker."""
 
     def join_class(model: type[Settings], timeout_s: float) -> Settings:
-        monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", timeout_s)
+        monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", timeout_s)
         with join(model) as live:
             return live.current
 
@@ -301,7 +301,7 @@ def test_a_second_class_does_not_wait_for_a_worker_that_has_caught_up(operator: 
 def test_a_second_class_does_not_trust_a_worker_that_has_lost_its_connection(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(live_module, "MAX_STARTUP_WAIT_S", 0.2)
+    monkeypatch.setattr(start_steps, "MAX_STARTUP_WAIT_S", 0.2)
     with join(Api) as first:
         assert first.wait_until_ready(30)
         fleet.broker.kill()

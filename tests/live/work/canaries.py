@@ -68,7 +68,7 @@ class Loader:
         self.has_begun = threading.Event()
         self.last_step = lambda: None
         live.on_change(self.load, "rate")
-        self._runner = live.binding.callbacks[-1]
+        self._runner = live.latest_run.binding.callbacks[-1]
 
     def load(self, _change):
         self.has_begun.set()
