@@ -161,7 +161,7 @@ def _advance(live: Live, clock: FakeClock, proxy: Proxy, duration_s: float) -> N
     worker, end_s = live.latest_run.worker, clock.monotonic() + duration_s
 
     def until_next_timer_s() -> float:
-        with worker.client.signal.lock:
+        with worker.client.notifier.lock:
             return min(worker.client.peer.next_timer_s, worker.next_timer_s) - clock.monotonic()
 
     while clock.monotonic() < end_s:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from pydantic_settings import BaseSettings
 
 from tars_settings.live.cursor import last_received
-from tars_settings.settings.validation.snapshot import Snapshot
+from tars_settings.settings.validation.resolution import Resolution
 
 INSTANT_S = 0.25
 """How soon after the arrival of its values a call must end to count as instant."""
@@ -34,7 +34,7 @@ class LoadingRollouts:
         """The monotonic arrival time of each rollout that the callback has had to load, by rollout ID."""
         self._instant_ids: frozenset[str] = frozenset()
 
-    def record_update(self, old: Snapshot[Any], new: Snapshot[Any], loaded: BaseSettings | None) -> None:
+    def record_update(self, old: Resolution[Any], new: Resolution[Any], loaded: BaseSettings | None) -> None:
         """Record which rollouts an update gives the callback to load."""
         rollout_ids = _rollout_ids(new)
         if not rollout_ids:
@@ -73,5 +73,5 @@ class LoadingRollouts:
         return isinstance(known, type(settings)) and not self._is_triggered_by(known, settings)
 
 
-def _rollout_ids(snapshot: Snapshot[Any]) -> set[str]:
-    return {value.rollout.id for value in snapshot.assignments if value.rollout}
+def _rollout_ids(resolution: Resolution[Any]) -> set[str]:
+    return {value.rollout.id for value in resolution.assignments if value.rollout}

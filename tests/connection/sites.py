@@ -112,7 +112,7 @@ def open_fleet(person: Person) -> Iterator[Fleet]:
 
 def follow_until(fleet: Fleet, condition: Callable[[], object]) -> None:
     """Like `wait_until`, but virtual time passes."""
-    assert fleet.session.client.signal.wait(condition, 30)
+    assert fleet.session.client.notifier.wait(condition, 30)
 
 
 def answer(site: Site, command: str) -> tuple[int, str]:

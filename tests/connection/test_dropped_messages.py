@@ -165,8 +165,8 @@ def test_messages_that_the_broker_holds_back_after_a_large_read_are_fetched_with
 
 @pytest.mark.parametrize("denial", ["unreadable", "denied"])
 def test_an_acl_without_the_markers_filter_still_tells_a_short_read_from_a_complete_one(fleet, queue, denial):
-    marker_filter = f"{DEFAULT_TOPIC_PREFIX}/+"
-    with_length = chr(len(marker_filter)) + marker_filter  # As in a packet, so that no longer filter matches.
+    end_marker_filter = f"{DEFAULT_TOPIC_PREFIX}/+"
+    with_length = chr(len(end_marker_filter)) + end_marker_filter  # As in a packet, so that no longer filter matches.
     with limit(queue.port, **{denial: with_length}) as port:
         with pytest.raises(BrokerError, match=ERROR):
             fleet.operator(port=port).open()

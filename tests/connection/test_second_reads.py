@@ -69,8 +69,8 @@ def starved(monkeypatch):
             else:
                 yield 0
 
-    read_marker = operator_client.OperatorClient._read_marker
-    monkeypatch.setattr(operator_client.OperatorClient, "_read_marker", lambda client, _: read_marker(client, 1))
+    read_marker = operator_client.OperatorClient._read_end_marker
+    monkeypatch.setattr(operator_client.OperatorClient, "_read_end_marker", lambda client, _: read_marker(client, 1))
     return LateBroker(order)
 
 

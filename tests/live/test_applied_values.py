@@ -29,7 +29,7 @@ def test_every_push_applies_although_the_application_reads_a_cached_property(tar
 
 
 @pytest.mark.provokes_defects
-@pytest.mark.parametrize("step", [(in_place, "build_snapshot"), (in_place, "_apply_changes")], ids=["build", "apply"])
+@pytest.mark.parametrize("step", [(in_place, "resolve"), (in_place, "_apply_changes")], ids=["build", "apply"])
 @pytest.mark.parametrize("change", [{"values": {"rate": 3}}, {"unset": ["rate"]}])
 def test_a_failure_before_the_swap_is_reported_as_a_rejection(tars_fleet, monkeypatch, step, change):
     settings = CachedSettings()

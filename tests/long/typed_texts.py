@@ -37,7 +37,7 @@ from tars_settings.schema.parsing import parse_text, parse_texts
 from tars_settings.schema.validation import ValueValidator
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.validation.snapshot import build_snapshot
+from tars_settings.settings.validation.resolution import resolve
 from tests.support.assignments import push
 
 
@@ -263,7 +263,7 @@ def _push(model: type[Settings], schema: Schema, value: Any) -> Any:
     if ValueValidator(schema.find("value")).validation_error(value):
         return REFUSED
     sent = msgspec.json.decode(msgspec.json.encode(value))
-    snapshot = build_snapshot(model, read_local_values(model), push(1, {"value": sent}))
+    snapshot = resolve(model, read_local_values(model), push(1, {"value": sent}))
     return REFUSED if snapshot.refused else snapshot.settings.value  # type: ignore[attr-defined]
 
 

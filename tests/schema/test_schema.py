@@ -22,7 +22,7 @@ from tars_settings.schema.parsing import parse_text
 from tars_settings.schema.validation import ValueValidator
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.validation.snapshot import build_snapshot
+from tars_settings.settings.validation.resolution import resolve
 from tests.growth.lines import count_lines
 from tests.settings.conftest import no_fleet  # noqa: F401 - an autouse fixture
 from tests.support.assignments import push
@@ -193,7 +193,7 @@ def test_a_typed_text_becomes_the_value_that_workers_accept(key: str, text: str,
     parsed = parse_text(SCHEMA, key, text)
     assert (parsed, type(parsed)) == (value, type(value))
     assert find_error(SCHEMA, key, parsed) is None
-    snapshot = build_snapshot(SttSettings, read_local_values(SttSettings), push(1, {key: parsed}))
+    snapshot = resolve(SttSettings, read_local_values(SttSettings), push(1, {key: parsed}))
     is_lacking = key in ("of_another_release", "pet.barks")  # The pet is a cat.
     assert (snapshot.refused, snapshot.unknown) == ((), (key,) if is_lacking else ())
 

@@ -11,5 +11,5 @@ from tars_settings import Fleet
 def connection_withheld(fleet: Fleet) -> Iterator[None]:
     """Inside the block, other threads wait for the lock of the operator's connection, and sending raises."""
     client = fleet.session.client
-    with client.signal.lock, patch.object(client, "send", side_effect=AssertionError("a message was sent")):
+    with client.notifier.lock, patch.object(client, "send", side_effect=AssertionError("a message was sent")):
         yield

@@ -15,4 +15,4 @@ def report_as(operator: Fleet, service: str, instance: str, status: Status) -> N
     observer = operator.session.observer
     topic, before = observer.store.topics.status(service, instance), observer.report_count
     observer.client.publish(topic, observer.store.cipher.encrypt(topic, encode_status(status)))
-    assert observer.client.signal.wait(lambda: observer.report_count > before, 30)
+    assert observer.client.notifier.wait(lambda: observer.report_count > before, 30)

@@ -143,18 +143,18 @@ class LateBroker:
         """Serve the clients that are created for *url* inside the block. Running workers are unaffected."""
         real_wait = Notifier.wait
 
-        def wait(signal: Notifier, condition: Callable[[], object], timeout_s: float | None = None) -> bool:
+        def wait(notifier: Notifier, condition: Callable[[], object], timeout_s: float | None = None) -> bool:
             is_brief = timeout_s is not None and timeout_s < MIN_BLOCKING_S
             if is_brief or threading.current_thread() is not self._test_thread:
-                return real_wait(signal, condition, timeout_s)
+                return real_wait(notifier, condition, timeout_s)
 
             def is_blocked() -> bool:
-                with signal.lock:
+                with notifier.lock:
                     return not condition()
 
             self._is_test_blocked = is_blocked
             try:
-                return real_wait(signal, condition, timeout_s)
+                return real_wait(notifier, condition, timeout_s)
             finally:
                 self._is_test_blocked = lambda: False
 

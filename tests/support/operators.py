@@ -37,7 +37,7 @@ def departures(fleet: Fleet) -> list[Departure]:
 def finish_an_earlier_catch_up_first(client) -> None:
     """Leave a client's next events queued until the caller waits for something, and another catch-up has ended."""
     is_holding, is_caller_waiting = threading.Event(), threading.Event()
-    caller, real_wait = threading.current_thread(), client.signal.wait
+    caller, real_wait = threading.current_thread(), client.notifier.wait
 
     def wait(*arguments):
         if threading.current_thread() is caller:
@@ -46,7 +46,7 @@ def finish_an_earlier_catch_up_first(client) -> None:
 
     def other_events():
         is_holding.set()
-        client.signal.notify()
+        client.notifier.notify()
         assert is_caller_waiting.wait(60)
         completed = client.peer.completed_catch_ups
         yield [CatchUpRequested(())]
@@ -55,7 +55,7 @@ def finish_an_earlier_catch_up_first(client) -> None:
         del client._wait_for_events
         yield client.transport.poll(0.1)
 
-    client.signal.wait = wait
+    client.notifier.wait = wait
     client._wait_for_events = other_events().__next__
     client.wake()
     assert real_wait(is_holding.is_set, 60)

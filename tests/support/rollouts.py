@@ -6,10 +6,10 @@ from typing import Any
 from tars_settings import Fleet
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.rollout.canaries import Canaries
-from tars_settings.fleet.rollout.plan import Plan
+from tars_settings.fleet.rollout.request import RolloutRequest
 
 
-def make_canaries(fleet: Fleet, plan: Plan) -> Canaries:
+def make_canaries(fleet: Fleet, plan: RolloutRequest) -> Canaries:
     """Return the stages of a rollout, none of which has started."""
     return Canaries(fleet.pipeline, plan)
 
@@ -22,7 +22,7 @@ def abandon_rollout(
     The stage after the last group is the promotion. *options* are `bake_s`, `timeout_s` and `by`.
     Returns a function that starts the next stage, like an operator that was only suspended.
     """
-    canaries = make_canaries(fleet, Plan(service, Changes(values), tuple(groups), **options))
+    canaries = make_canaries(fleet, RolloutRequest(service, Changes(values), tuple(groups), **options))
     canaries.check()
     for stage in range(stages):
         canaries.push(stage)

@@ -66,7 +66,7 @@ class Turns:
 
     def expire(self) -> None:
         """Let as much time pass as a turn may take."""
-        notifier = self._fleet.session.client.signal
+        notifier = self._fleet.session.client.notifier
         with notifier.lock:
             self._now_s += publisher.TIMEOUT_S
             notifier.notify()

@@ -32,8 +32,8 @@ class VirtualTime:
 
     def skip_timeouts_of(self, operator: Fleet) -> None:
         """Make an open operator's waits in this thread time out exactly when nothing more can arrive."""
-        signal, thread = operator.session.client.signal, threading.current_thread()
-        real_wait = signal.wait
+        notifier, thread = operator.session.client.notifier, threading.current_thread()
+        real_wait = notifier.wait
 
         def wait(condition: Callable[[], object], timeout_s: float | None = None) -> bool:
             if timeout_s is None or threading.current_thread() is not thread:
@@ -46,7 +46,7 @@ class VirtualTime:
             self.skip(max(0.0, timeout_s))
             return False
 
-        signal.wait = wait
+        notifier.wait = wait
 
 
 def _no_worker_is_responding() -> bool:

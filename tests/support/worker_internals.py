@@ -32,12 +32,12 @@ def wake(live: Live[Any]) -> None:
 def catch_up(live: Live[Any]) -> None:
     """Block until the worker has received everything that the broker has sent so far."""
     client = live.latest_run.worker.client
-    with client.signal.lock:
+    with client.notifier.lock:
         completed = client.peer.completed_catch_ups
         client.skip_backoff()
         client.hurry_until(time.monotonic() + 30)
     client.send(CatchUpRequested(()))
-    assert client.signal.wait(lambda: client.peer.completed_catch_ups != completed, 60)
+    assert client.notifier.wait(lambda: client.peer.completed_catch_ups != completed, 60)
     assert not client.peer.is_truncated
 
 
@@ -133,7 +133,7 @@ def get_next_timer_s(live: Live[Any]) -> float:
 
 def wait_for_state(live: Live[Any], condition: Callable[[], object]) -> None:
     """Block until *condition* holds after a step of the worker."""
-    live.latest_run.worker.client.signal.wait(condition)
+    live.latest_run.worker.client.notifier.wait(condition)
 
 
 def wait_until_reported(live: Live[Any]) -> None:

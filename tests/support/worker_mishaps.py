@@ -54,7 +54,7 @@ def take_first_name(live: Live[Any]) -> None:
     succession.next_s = 0.0
     old_transport = worker.client.transport
     worker.client.wake()
-    assert worker.client.signal.wait(lambda: worker.client.transport not in (None, old_transport), 30)
+    assert worker.client.notifier.wait(lambda: worker.client.transport not in (None, old_transport), 30)
 
 
 def react_at_once(live: Live[Any], reaction: Callable[[], object]) -> None:

@@ -28,9 +28,9 @@ from tars_settings import Fleet, PushResult, Settings, join
 from tars_settings.protocol.names import ALL
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
-from tars_settings.ui.answers import describe_workers, list_settings
 from tars_settings.ui.api import streams
 from tars_settings.ui.api.streams import stream_events
+from tars_settings.ui.responses import describe_workers, list_settings
 from tars_settings.ui.views import page_state
 from tests.docs.reader import read_file
 from tests.support.fleets import BrokerFleet, WorkerProcess

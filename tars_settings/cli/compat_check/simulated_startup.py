@@ -27,8 +27,8 @@ from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import DEFAULTS_SOURCE, DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
 from tars_settings.settings.validation.aliases import resolve_shared_names, use_field_names
 from tars_settings.settings.validation.attempt import Attempt, run_attempt
+from tars_settings.settings.validation.resolution import Resolution, select
 from tars_settings.settings.validation.resolver import Resolver
-from tars_settings.settings.validation.snapshot import Snapshot, select
 
 UNKNOWN_SOURCE = "unknown"
 """The source name for a local value that overrides pushed values, if the worker has not said where it comes from."""
@@ -52,7 +52,7 @@ class Release(NamedTuple):
 class DryRun(NamedTuple):
     """The outcome of a startup."""
 
-    snapshot: Snapshot[Settings]
+    resolution: Resolution[Settings]
     attempt: Attempt[Settings]
     """The final validation. If it has an error, the startup fails."""
     skipped: Sequence[str]
@@ -174,9 +174,9 @@ def dry_run(
             attempt = resolver.attempt(named)
             needs_retry = substitutes.work_around(attempt)
             if not needs_retry:
-                snapshot, chosen = select(model, resolver, assignments)
+                resolution, chosen = select(model, resolver, assignments)
                 skipped = list(substitutes.exempted_values)
-                return DryRun(snapshot, chosen, skipped, substitutes.errors, local, with_all_pushes=attempt)
+                return DryRun(resolution, chosen, skipped, substitutes.errors, local, with_all_pushes=attempt)
 
 
 def _placeholders(model: type[Settings], key: str) -> list[Any]:

@@ -37,7 +37,7 @@ def require_no_loss(
     left_out: set[str] = set()
     unknown_scopes: set[str] = set()
     for earlier_scope, earlier in _read_earlier(name, scope, variables).items():
-        schemas = snapshot._scope_schema(service_of(earlier_scope)).schemas
+        schemas = snapshot.scope_schema(service_of(earlier_scope)).schemas
         pushed = _nest(values_to_save(snapshot.assignments(earlier_scope), schemas))
         written = _nest(content.get(earlier_scope, {}))
         ever_pushed = _keys_in_history(snapshot, earlier_scope)
@@ -95,7 +95,7 @@ def _read_earlier(name: str, scope: str, variables: Collection[str]) -> Mapping[
 
 def _list_keys(snapshot: FleetSnapshot, scope: str, values: Values) -> Iterator[str]:
     """Yield the current key of each innermost value. A file can name a setting by its variable or by an old name."""
-    keys = snapshot._scope_schema(scope).find_keys(list(map(str, values)))
+    keys = snapshot.scope_schema(scope).find_keys(list(map(str, values)))
     renamed = snapshot.current_names(scope, keys.values())
     for name, value in values.items():
         key = keys[str(name)]

@@ -176,7 +176,7 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
 
 def loses_required_value(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> bool:
     """Return whether neither a push nor a default takes the place of a value."""
-    return replacement.source is None and snapshot._scope_schema(lost.scope).is_required(lost.key)
+    return replacement.source is None and snapshot.scope_schema(lost.scope).is_required(lost.key)
 
 
 def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> tuple[str, str]:

@@ -141,7 +141,7 @@ class _Transition:
         """Return the entry *name* of *tree*. For a dict that is not pushed, return the default that a push replaces."""
         value = tree.get(name, UNSET) if isinstance(tree, dict) else tree
         if value is UNSET:
-            for part in self._snapshot._scope_schema(self._scopes[-1]).schema.find(key):
+            for part in self._snapshot.scope_schema(self._scopes[-1]).schema.find(key):
                 if isinstance(part.default, dict) and not part.has_fields:
                     return part.default
         return value

@@ -71,7 +71,7 @@ def _check_pruning(
         text = f"--prune keeps a secret in {key} of {scope}, so {key} would stay on, with default fields."
         yield Caution(text, f"To turn it off, run {_format_unset(scope, key)}.")
     for key, value in pruning.kept.items():
-        is_known = bool(snapshot._scope_schema(scope).find(key))
+        is_known = bool(snapshot.scope_schema(scope).find(key))
         if is_known and isinstance(value, dict | list) and has_plain_part(snapshot, scope, key, value):
             text = f"--prune cannot remove {key} of {scope}, which was pushed whole and may contain a secret."
             remedy = "To keep it, add its other fields to the files, or declare the whole setting as a secret."

@@ -52,7 +52,7 @@ def _write(client: OperatorClient, messages: Messages, find_unconfirmed: Callabl
                     continue
                 if not delays_s:
                     break
-                client.signal.wait(lambda: client.is_closed, delays_s.pop(0))
+                client.notifier.wait(lambda: client.is_closed, delays_s.pop(0))
                 # Check again after the delay. On a broker that keeps no order across topics, the confirmations can
                 # arrive after the catch-up above has ended.
                 messages = find_unconfirmed(batch)
@@ -61,7 +61,7 @@ def _write(client: OperatorClient, messages: Messages, find_unconfirmed: Callabl
 
 def _find_unretained(client: OperatorClient, cipher: Cipher, batch: Batch) -> Messages:
     """Return the messages to write again. They include what other hosts have written to these topics meanwhile."""
-    with client.signal.lock:
+    with client.notifier.lock:
         store = client.peer.store.copy()
         returned = dict(batch.retained)
     unretained = {}

@@ -29,7 +29,7 @@ def has_dropped_statuses(observer: Observer) -> bool:
     client = observer.client
     if not client.is_read_large:
         return False
-    with client.signal.lock:
+    with client.notifier.lock:
         transport, first = client.transport, observer.status_topics
         arrivals = observer.read_again(observer.subscriptions(), TIMEOUT_S)
         second = observer.status_topics & arrivals.retained

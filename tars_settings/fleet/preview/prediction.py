@@ -68,8 +68,8 @@ class Prediction:
         self._before, self._after, self._contested = views
         self._keys = sorted({it.key for it in push})
         self._values = {it.key: it.value for it in push if not (it.is_unset or it.is_ended)}
-        application = views.before.application
-        self._schemas = application.classes.schemas if application.is_known else []
+        class_set = views.before.class_set
+        self._schemas = class_set.classes.schemas if class_set.is_known else []
         self._confirmed: dict[str, bool] = {}
 
     def find_causes(self) -> list[Cause]:
@@ -83,7 +83,7 @@ class Prediction:
         known = []
         unknown = []
         for key in self._keys:
-            if self._schemas and not view.application.own_names(key):
+            if self._schemas and not view.class_set.own_names(key):
                 unknown.append(key)
                 causes.append(Cause("unknown", key))
             else:

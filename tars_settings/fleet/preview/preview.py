@@ -55,7 +55,7 @@ def diff_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> tuple[Difference, .
 
 
 def _find_outcome(before: FleetSnapshot, after: FleetSnapshot, plan: PlannedPush) -> Outcome:
-    keys = dict.fromkeys(map(before.application_of(plan.scope).own_name, plan.changes.keys))
+    keys = dict.fromkeys(map(before.class_set_of(plan.scope).own_name, plan.changes.keys))
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     return Outcome(before, after, plan.scope, roots)
 

@@ -10,7 +10,7 @@ from tars_settings.fleet.display.push_differences import compare_views
 from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.pushes_by_class import Application
+from tars_settings.fleet.snapshot.pushes_by_class import ClassSet
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
@@ -24,14 +24,14 @@ class ScopeValues:
     It covers the fields of *keys*. A key may have any name that the application reads.
     """
 
-    def __init__(self, scope: str, application: Application, pushed: Iterable[Assignment], keys: Iterable[str]) -> None:
+    def __init__(self, scope: str, class_set: ClassSet, pushed: Iterable[Assignment], keys: Iterable[str]) -> None:
         self._scope = scope
-        self._own_name = application.own_name
-        self.scope_schema = application.classes
+        self._own_name = class_set.own_name
+        self.scope_schema = class_set.classes
         current = effective(pushed)
         self._pushed = merge(current)
         self._origins = build_origins(current)
-        self._settings = _build_settings_of_fields(service_of(scope), application, current, keys)
+        self._settings = _build_settings_of_fields(service_of(scope), class_set, current, keys)
         self._keys = KeySet(self._settings)
 
         self._unpublished = set[str]()
@@ -44,7 +44,7 @@ class ScopeValues:
 
         # A field can be pushed under two names, such as `REDIS_PORT` and `port`. `known` already has the value of the
         # later push, so skip the other name, whose value may be out of date.
-        under_own_names = {name: value for name, value in self._pushed.items() if application.field_of(name) == name}
+        under_own_names = {name: value for name, value in self._pushed.items() if class_set.field_of(name) == name}
         # `known` has only declared settings. Lay the pushed values over it, or the diff would miss a push such as
         # `audio=null`, which replaces a whole nested model.
         self._values = overlay(known, under_own_names)
@@ -93,14 +93,14 @@ class ScopeValues:
 
 
 def _build_settings_of_fields(
-    service: str, application: Application, pushed: list[Assignment], keys: Iterable[str]
+    service: str, class_set: ClassSet, pushed: list[Assignment], keys: Iterable[str]
 ) -> dict[str, Setting]:
     """Return all settings in the top-level fields that contain *keys*, by key."""
     infos: dict[str, SettingInfo] = {}
     for key in keys:
-        field = application.field_of(application.own_name(key))
-        infos.update(application.settings_in(field))
-    settings = build_settings(service, infos, pushed, {service: application.classes.ranked_schemas})
+        field = class_set.field_of(class_set.own_name(key))
+        infos.update(class_set.settings_in(field))
+    settings = build_settings(service, infos, pushed, {service: class_set.classes.ranked_schemas})
     return {setting.info.key: setting for setting in settings}
 
 
@@ -121,17 +121,15 @@ class Outcome:
     def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, keys: Sequence[str]) -> None:
         self.before, self.after, self.scope = before, after, scope
         self.inherited = before.scopes_above(scope)
-        self.application = before.application_of(scope)
+        self.class_set = before.class_set_of(scope)
         self.old, self.new = self._scope_values(before, keys), self._scope_values(after, keys)
         self.differences = {key: list(compare_views(key, self.old, self.new, self.mask)) for key in keys}
 
     def _scope_values(self, snapshot: FleetSnapshot, keys: Sequence[str]) -> ScopeValues:
-        application = self.application
-        fields = set(map(application.field_of, keys))
-        pushed = application.rename(snapshot.pushes.assignments(self.inherited))
-        return ScopeValues(
-            self.scope, application, (it for it in pushed if application.field_of(it.key) in fields), keys
-        )
+        class_set = self.class_set
+        fields = set(map(class_set.field_of, keys))
+        pushed = class_set.rename(snapshot.pushes.assignments(self.inherited))
+        return ScopeValues(self.scope, class_set, (it for it in pushed if class_set.field_of(it.key) in fields), keys)
 
     def mask(self, key: str, value: Any, scope: str = "") -> Any:
         """Return a value with everything masked that is secret before or after the push."""
@@ -163,8 +161,8 @@ class Outcome:
 
     def _can_deviate(self, view: WorkerView, key: str) -> bool:
         """Return whether a worker has other classes than the diff assumes, or a further scope that sets the field."""
-        application = view.application
-        has_other_classes = application.is_known and not application.classes.has_same_classes(self.application.classes)
+        class_set = view.class_set
+        has_other_classes = class_set.is_known and not class_set.classes.has_same_classes(self.class_set.classes)
         if has_other_classes and self.scope != ALL:
             return view.defines(key)
         further_scopes = [scope for scope in view.scopes if scope not in self.inherited]
@@ -175,8 +173,8 @@ class Outcome:
         # Use the worker's own classes for the defaults, except in a push to `_all`. The diff for `_all` omits defaults
         # on which services disagree, so every worker would seem to deviate from it. Only the worker's classes can
         # resolve a key that they have renamed, so use them then even for `_all`.
-        is_own = name != key or (view.application.is_known and self.scope != ALL)
-        return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(name), [name])
+        is_own = name != key or (view.class_set.is_known and self.scope != ALL)
+        return ScopeValues(self.scope, view.class_set if is_own else self.class_set, view.accepted(name), [name])
 
     def _describe(self, key: str, values: ScopeValues, *, is_new: bool) -> Deviation:
         value, source = values.get(key), values.source(key)

@@ -29,7 +29,7 @@ def with_places(snapshot: FleetSnapshot, scope: str, delta: Delta) -> Delta:
         snapshot.assignments(scope, with_replaced=True),
         restored=restored,
         names=snapshot.current_names(scope, delta.keys),
-        is_field=partial(_is_field, snapshot._scope_schema(scope)),
+        is_field=partial(_is_field, snapshot.scope_schema(scope)),
     )
     return places.add_to(delta)
 

@@ -25,7 +25,7 @@ from tars_settings.fleet.observer.observer import Departure
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot.calls import failed_calls, running_calls
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.status import Revision
+from tars_settings.protocol.status import PushId
 
 SETTLE_S = 4.0
 """How long a new process gets to report its first load. Until then, it may only look idle.
@@ -66,7 +66,7 @@ class HandoverTracker:
     Thread-safe: what it remembers only grows.
     """
 
-    def __init__(self, is_awaited: Callable[[Revision], bool], reconnect_wait_s: float) -> None:
+    def __init__(self, is_awaited: Callable[[PushId], bool], reconnect_wait_s: float) -> None:
         self._is_awaited = is_awaited
         self._grace_s = reconnect_wait_s + SETTLE_S
         """How long a successor may take to appear. Its first status can come as late as its first load."""

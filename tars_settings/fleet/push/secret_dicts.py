@@ -16,7 +16,7 @@ from tars_settings.mask import MASK, mask_value
 
 def has_public_names(snapshot: FleetSnapshot, scope: str, key: str) -> bool:
     """Return whether a setting is a dict of secrets in which only the values are secret."""
-    if {part.public_names for part in snapshot._scope_schema(scope).find(key)} != {True}:
+    if {part.public_names for part in snapshot.scope_schema(scope).find(key)} != {True}:
         return False
     return not any(_has_password_in_name(it.value) for it in snapshot.select_settings(scope, [key]))
 

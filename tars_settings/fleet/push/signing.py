@@ -47,7 +47,7 @@ def write_journal(observer: Observer, signer: Signer, scope: str, deltas: Collec
     Raises PushError, in which case nothing was published.
     """
     client = observer.client
-    with client.signal.lock:
+    with client.notifier.lock:
         store = client.peer.store.copy()
         topic = store.topics.journal(scope, signer.key_id)
         previous = store.payload(topic) if store.lines(topic) else b""

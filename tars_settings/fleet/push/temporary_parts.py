@@ -86,7 +86,7 @@ class _Layers:
 
     def find_incomplete_entry(self, key: str, values: dict[str, Any]) -> str | None:
         """Return the temporary dict entry above a key, if the *values* alone lack one of its required fields."""
-        schema = self._snapshot._scope_schema(self._scope)
+        schema = self._snapshot.scope_schema(self._scope)
         setting = schema.enclosing_setting(key)
         for entry in keys_above(key)[1:]:
             is_entry = len(names_in(entry)) > len(names_in(setting))
@@ -114,7 +114,7 @@ class _Layers:
     def _get_lasting(self, key: str) -> Any:
         """Return the permanent value at a key, or else its published default, or else UNSET."""
         pushed = look_up(self._permanent, key)
-        setting_key = self._snapshot._scope_schema(self._scope).enclosing_setting(key)
+        setting_key = self._snapshot.scope_schema(self._scope).enclosing_setting(key)
         if pushed is not UNSET or setting_key in self._whole_keys:
             return pushed
         defaults: dict[str, Any] = {}

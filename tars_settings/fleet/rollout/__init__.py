@@ -6,7 +6,7 @@ and `verdict` judges the work that they have done. Reading the state of a rollou
 
 from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
 from tars_settings.fleet.rollout.exemptions import Exemptions
-from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S, parse_groups, would_change
+from tars_settings.fleet.rollout.request import DEFAULT_BAKE_S, parse_groups, would_change
 from tars_settings.fleet.rollout.runner import RolloutResult
 from tars_settings.fleet.rollout.stage_work import format_work
 from tars_settings.fleet.rollout.untestable import find_untestable

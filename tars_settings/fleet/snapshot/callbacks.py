@@ -60,8 +60,8 @@ def _list_reports(view: WorkerView) -> set[CallbackReport]:
 def _find_changes(view: WorkerView, call: Call) -> Iterator[tuple[str, Assignment]]:
     """Yield each setting or dict entry that the push of a call has changed, with the assignment that has changed it."""
     for change in view.accepted_from(*call.push):
-        for key in view.application.find_class_keys(change.key):
-            settings = view.application.find_settings(key)
+        for key in view.class_set.find_class_keys(change.key):
+            settings = view.class_set.find_settings(key)
             # A class that allows extra fields can use a key that it does not declare, so treat that key as a setting.
             if not settings and not view.lacks(key):
                 settings = [key]

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.equivalent_workers import WorkersByView
 from tars_settings.fleet.snapshot.holdings import Holding, WorkerView
-from tars_settings.fleet.snapshot.pushes_by_class import Application
+from tars_settings.fleet.snapshot.pushes_by_class import ClassSet
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import MAX_OUTLIER_NAMES, OutlierReason, Outliers, Setting
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.merge import Assignment, PushId, effective, merge, without_removed
+from tars_settings.protocol.merge import Assignment, PushStamp, effective, merge, without_removed
 from tars_settings.protocol.names import ALL
 
 
@@ -56,16 +56,16 @@ class ScopeUsage:
         self._reporting = defaultdict[str, list[list[WorkerView]]](list)
         """By key, the similar views whose status concerns that setting."""
         self._with_other_classes: list[list[WorkerView]] = []
-        self._by_application = defaultdict[tuple[Application, bool], list[WorkerView]](list)
+        self._by_class_set = defaultdict[tuple[ClassSet, bool], list[WorkerView]](list)
         for similar in self._alike:
             first = similar[0]
-            self._by_application[first.application, first.local is None] += similar
+            self._by_class_set[first.class_set, first.local is None] += similar
             if self._has_shown_classes(first):
                 for key in first.find_reported_settings():
                     self._reporting[key].append(similar)
             else:
                 self._with_other_classes.append(similar)
-        self._sizes = {kind: self._count(members) for kind, members in self._by_application.items()}
+        self._sizes = {kind: self._count(members) for kind, members in self._by_class_set.items()}
         self._unconfirmed: dict[tuple[str, ...], list[Outliers]] = {}
 
     def find_shares(self, key: str) -> list[Share]:
@@ -87,12 +87,12 @@ class ScopeUsage:
         for view in share.views:
             yield from self._views[view]
 
-    def find_holders(self, key: str) -> dict[tuple[PushId, str], set[str]]:
+    def find_holders(self, key: str) -> dict[tuple[PushStamp, str], set[str]]:
         """Return the workers that are known to use each override of a setting, by its push and the key that it sets.
 
         That key is the setting's, or an entry's: a push of `limits.ann` overrides only a part of the setting `limits`.
         """
-        holders = defaultdict[tuple[PushId, str], set[str]](set)
+        holders = defaultdict[tuple[PushStamp, str], set[str]](set)
         for view in self._overridden.get(key, ()):
             holding = view.holding(key)
             if self._find_obstacle(holding, key):
@@ -106,8 +106,8 @@ class ScopeUsage:
         key = setting.info.key
         workers = 0
         unreported = 0
-        for (application, is_unreported), size in self._sizes.items():
-            if application.defines(key):
+        for (class_set, is_unreported), size in self._sizes.items():
+            if class_set.defines(key):
                 workers += size
                 unreported += size if is_unreported else 0
         local: list[WorkerView] = []
@@ -157,8 +157,8 @@ class ScopeUsage:
 
     def _has_shown_classes(self, view: WorkerView) -> bool:
         """Return whether a worker has reported everything, and runs the classes that the settings were built from."""
-        application = view.application
-        return view.local is not None and application.is_known and application.classes.has_same_classes(self._classes)
+        class_set = view.class_set
+        return view.local is not None and class_set.is_known and class_set.classes.has_same_classes(self._classes)
 
     def compare(self, holding: Holding, shown: Setting) -> OutlierCause | None:
         """Return why a worker does not hold the shown value, or may not."""
@@ -178,7 +178,7 @@ class ScopeUsage:
         # the cause. A group's `audio.gain` turns `audio=None` into a model, which gives `audio.rate` its default. A
         # scope can also empty a dict.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
-        own = view.application.classes.settings.get(key)
+        own = view.class_set.classes.settings.get(key)
         usual = self._classes.settings.get(key)
         if scopes and own and usual and own.default == usual.default:
             return OutlierCause("override", scopes)
@@ -192,7 +192,7 @@ class ScopeUsage:
             if obstacle == "local" and holding.local_source:
                 return OutlierCause("local", (holding.local_source,))
             if obstacle == "undefined":
-                return OutlierCause("undefined", holding.view.application.own_names(key))
+                return OutlierCause("undefined", holding.view.class_set.own_names(key))
             return OutlierCause(obstacle)
         return None
 
@@ -279,10 +279,10 @@ def find_overrides(views: WorkersByView, inherited: Sequence[str], keys: Collect
 
 def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str], *, is_stronger: bool) -> Iterator[Override]:
     """Yield the values that one scope gives a worker, and for each field those that the worker rejects."""
-    by_field = view.application.assignments_by_field(scope)
+    by_field = view.class_set.assignments_by_field(scope)
     fields: Iterable[str] = by_field
     if keys:
-        fields = by_field.keys() & map(view.application.field_of, keys)
+        fields = by_field.keys() & map(view.class_set.field_of, keys)
     for field in fields:
         accepted = [it for it in view.accepted(field) if it.scope == scope]
         for assignment in without_removed(effective(accepted)):

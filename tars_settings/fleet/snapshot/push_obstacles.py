@@ -168,7 +168,7 @@ def infer_shadows(
     shadows = {}
     for key in keys:
         own_name = view.own_name(key)
-        for name in view.application.find_class_keys(own_name):
+        for name in view.class_set.find_class_keys(own_name):
             field = top_level_field(name)
             if field not in by_field:
                 by_field[field] = _find_winners(view, scope, field, index_of(own_name).assignments)
@@ -212,7 +212,7 @@ def _describe(view: WorkerView, shadow: Shadow) -> PushObstacle:
     # Drop the dict entries that were unset later, such as `quotas.a`. Ignore an unset of all of `quotas`, because
     # the worker reports that the override is still in effect.
     changes += [it for it in later_unsets if it.key not in keys_above(name)]
-    for class_key in view.application.find_class_keys(name):
+    for class_key in view.class_set.find_class_keys(name):
         value = look_up(merge(view.under_name_of(class_key, changes)), class_key)
         if value is UNSET:
             continue

@@ -15,7 +15,7 @@ from tars_settings.schema.model import SettingInfo
 from tars_settings.schema.shared_names import SharedNames
 
 
-class Application:
+class ClassSet:
     """The classes that some workers run. A class that has renamed a field still reads pushes to the old name."""
 
     def __init__(self, classes: ScopeSchema, pushes: Journals, *, is_known: bool = True) -> None:

@@ -41,8 +41,8 @@ from tars_settings.settings.state.object_tree import (
     tree_differences,
 )
 from tars_settings.settings.validation.attempt import run_attempt
+from tars_settings.settings.validation.resolution import Resolution, resolve
 from tars_settings.settings.validation.resolver import Purpose
-from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
 _ADVICE = "Correct the application's assignments, and restart it"
 _CONFLICT = f"pushes are validated without them, because they conflict with the fleet's values. {_ADVICE}"
@@ -62,49 +62,47 @@ def update_instance[S: Settings](
     local: LocalValues,
     assignments: Sequence[Assignment],
     *,
-    previous: Snapshot[S] | None,
+    previous: Resolution[S] | None,
     last_known_good: Callable[[], Sequence[Assignment]],
-) -> tuple[Snapshot[S], LocalValues, str | None]:
-    """Build the next snapshot and apply it to the application's instance. If this raises, nothing has changed.
+) -> tuple[Resolution[S], LocalValues, str | None]:
+    """Build the next resolution and apply it to the application's instance. If this raises, nothing has changed.
 
     Args:
         instance: The object that was passed to `join`.
         local: The local values, including the application's assignments that are already recorded.
         assignments: The fleet's values.
-        previous: The snapshot to replace. None at startup.
+        previous: The resolution to replace. None at startup.
         last_known_good: Returns the assignments that were saved on this host. Called only if they are needed.
 
     Returns:
-        The snapshot, the local values that it was built from, and the problem to report if values that the application
-        assigned had to be ignored.
+        The resolution, the local values that it was built from, and the problem to report if values that the
+        application assigned had to be ignored.
     """
     model = type(instance)
     seen = detached(instance)
     before = previous or _rebuild(instance, local)
     local, problem = with_assigned(local, before, seen, is_startup=previous is None)
 
-    snapshot = None
+    resolution = None
     if local.assigned:
         # Validators can raise any exception. If the build fails, it is repeated below without the assigned values.
         with suppress(Exception):
-            snapshot = build_snapshot(
-                model, local, assignments, previous, last_known_good, carry_over_from=before.settings
-            )
-    if snapshot is None or snapshot.settings is before.settings:
-        # There is no new snapshot yet: either the application has assigned nothing, or the build with its assigned
+            resolution = resolve(model, local, assignments, previous, last_known_good, carry_over_from=before.settings)
+    if resolution is None or resolution.settings is before.settings:
+        # There is no new resolution yet: either the application has assigned nothing, or the build with its assigned
         # values has failed. Build without them, so that they cannot block a push.
         if local.assigned:
             problem = _CONFLICT
         local = replace(local, assigned={})
-        snapshot = build_snapshot(model, local, assignments, previous, last_known_good, carry_over_from=before.settings)
+        resolution = resolve(model, local, assignments, previous, last_known_good, carry_over_from=before.settings)
 
-    replaced = local.assigned.keys() - snapshot.settings.__provenance__.pinned
-    _apply_changes(instance, seen, before.settings, snapshot.settings, replaced)
-    return snapshot, local, problem
+    replaced = local.assigned.keys() - resolution.settings.__provenance__.pinned
+    _apply_changes(instance, seen, before.settings, resolution.settings, replaced)
+    return resolution, local, problem
 
 
 def with_assigned[S: Settings](
-    local: LocalValues, built: Snapshot[S], instance: S, *, is_startup: bool
+    local: LocalValues, built: Resolution[S], instance: S, *, is_startup: bool
 ) -> tuple[LocalValues, str | None]:
     """Return *local* plus what the application has assigned to its instance since *built*, and a problem or None.
 
@@ -126,34 +124,32 @@ def with_assigned[S: Settings](
     return local, f"pushes are validated without them, because they are invalid: {attempt.message}. {_ADVICE}"
 
 
-def _rebuild[S: Settings](settings: S, local: LocalValues) -> Snapshot[S]:
-    """Return a snapshot of an instance as first built: with its generated values, but without later assignments.
+def _rebuild[S: Settings](settings: S, local: LocalValues) -> Resolution[S]:
+    """Return a resolution of an instance as first built: with its generated values, but without later assignments.
 
     If the instance is a copy, *local* stands in for its sources. If its values are no longer valid, or its origin is
-    unknown, as after unpickling, the snapshot holds a copy of the instance.
+    unknown, as after unpickling, the resolution holds a copy of the instance.
     """
     copy = detached(settings)
     if not hasattr(settings, "__provenance__") and not hasattr(settings, "__copied__"):
-        return Snapshot(copy)
+        return Resolution(copy)
     provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
     # A validator that passed before can fail now, for example if it checks a file that has since been deleted.
     with suppress(Exception):
-        return build_snapshot(
-            type(settings), local, provenance.assignments, carry_over_from=copy, purpose=Purpose.REPRODUCE
-        )
-    return Snapshot(copy, provenance.assignments)
+        return resolve(type(settings), local, provenance.assignments, carry_over_from=copy, purpose=Purpose.REPRODUCE)
+    return Resolution(copy, provenance.assignments)
 
 
 def _apply_changes[S: Settings](settings: S, seen: S, before: S, new: S, replaced: Set[AttributePath]) -> None:
-    """Apply the difference between two snapshots to the application's object. If this raises, nothing was changed.
+    """Apply the difference between two resolutions to the application's object. If this raises, nothing was changed.
 
     Args:
         settings: The application's object.
         seen: A copy of it from before *new* was built. What the application has assigned since then stays.
-        before: The previous snapshot.
-        new: The new snapshot.
+        before: The previous resolution.
+        new: The new resolution.
         replaced: Values that the application had assigned, and that a push has now replaced.
     """
     update = _Update(seen, before, new, replaced)
@@ -187,7 +183,7 @@ class _ModelChange:
     """The new attributes. MISSING deletes one."""
     fields_set: set[str]
     fresh: Mapping[str, Any]
-    """The attributes of the model's counterpart in the new snapshot."""
+    """The attributes of the model's counterpart in the new resolution."""
 
 
 class _Update:
@@ -197,10 +193,10 @@ class _Update:
         differing = new.__provenance__.differing
         updated = tree_differences(Tree(before, differing), Tree(new, differing))
         self._updated = PathSet(updated | replaced)
-        """Where the new snapshot has something new. Other differences are the application's own doing."""
+        """Where the new resolution has something new. Other differences are the application's own doing."""
         names = {path[0] for path in self._updated.paths}
         self._outdated = PathSet(tree_differences(Tree(seen, names), Tree(new, names)))
-        """Where the application's object differs from the new snapshot, in the attributes that have something new."""
+        """Where the application's object differs from the new resolution, in the attributes that have something new."""
         self._replaced = replaced
         self._recomputed = new.__provenance__.recomputed
         self._changes: list[_ModelChange] = []
@@ -211,7 +207,7 @@ class _Update:
         A pushed value counts as changed here even if the application had already assigned the same value.
         """
         self._copies: dict[int, Any] = {}
-        """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
+        """The application's counterpart of each part of the resolution, to keep references between parts intact."""
         self._planned: set[int] = set()
         """The IDs of the application's models that `plan` has visited.
 
@@ -230,8 +226,8 @@ class _Update:
         self._copies[id(new)] = model
         self._planned.add(id(model))
         names = old_values.keys() | new_values.keys()
-        # To save time, look only at the values that differ between the snapshots. But look at all values if a push has
-        # replaced one that the application assigned, because that change may not show in the snapshots.
+        # To save time, look only at the values that differ between the resolutions. But look at all values if a push
+        # has replaced one that the application assigned, because that change may not show in the resolutions.
         if not self._replaced:
             names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
 
@@ -272,7 +268,7 @@ class _Update:
         if not type(own) is type(seen) is type(before) is type(new):
             return
         if own is before or id(new) in self._copies or id(own) in self._planned:
-            # Updating `own` in place is unsafe if it is shared: the update would also change the old snapshot, or
+            # Updating `own` in place is unsafe if it is shared: the update would also change the old resolution, or
             # conflict with the update that is planned for the same object under another path.
             return
 

@@ -17,17 +17,17 @@ _FIRST_PROCESS_ID = os.getpid()
 def rebuild_first_object[S: Settings](binding: Binding[S]) -> S | None:
     """Return the settings that the application got when it first created the class's object. None if it has not."""
     assignments = instantiated_classes.get(binding.model, {}).get(binding.source)
-    snapshot = binding.snapshot
-    if assignments is None or snapshot is None:
+    resolution = binding.resolution
+    if assignments is None or resolution is None:
         return None
-    if assignments == snapshot.assignments or lacks_only_temporary_values(assignments, binding):
-        return snapshot.settings
-    return binding.dry_run(assignments, snapshot).settings
+    if assignments == resolution.assignments or lacks_only_temporary_values(assignments, binding):
+        return resolution.settings
+    return binding.dry_run(assignments, resolution).settings
 
 
 def forget_first_object(binding: Binding[Any]) -> None:
     """Keep a later handle of the class from repeating the changes that this run has had."""
-    if binding.snapshot:
+    if binding.resolution:
         instantiated_classes.get(binding.model, {}).pop(binding.source, None)
 
 

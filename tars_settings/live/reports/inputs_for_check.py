@@ -41,9 +41,9 @@ def list_local_inputs(
     redactors: list[Redactor] = []
     may_read_any = False
     for binding in bindings:
-        if not binding.snapshot:
+        if not binding.resolution:
             return None
-        settings = binding.snapshot.settings
+        settings = binding.resolution.settings
         model = type(settings)
         local = settings.__provenance__.local
         if any(may_read(name) for name in fields_of(model)):

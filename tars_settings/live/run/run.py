@@ -230,11 +230,11 @@ class Run[S: Settings]:
         binding = self.binding
         problem = None
         with binding.lock:
-            if binding.is_closed or binding.snapshot is None:
+            if binding.is_closed or binding.resolution is None:
                 return
             try:
                 # Leave a new push to the worker's thread, or it would not wait for the callbacks that it triggers.
-                binding.reload(binding.values if self.worker else read_values(binding, None, binding.snapshot))
+                binding.reload(binding.values if self.worker else read_values(binding, None, binding.resolution))
             except Exception as error:  # The application's validators can raise any type of exception.
                 problem = (
                     f"keeping the previous values, because the new ones are invalid: {_format_on_one_line(error)}. "

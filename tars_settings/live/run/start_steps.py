@@ -63,7 +63,7 @@ def join_fleet(binding: Binding[Any], starter: Starter) -> LocalWorker | None:
         return None
     worker = join_worker(binding)
     try:
-        binding.notifier = worker.client.signal
+        binding.notifier = worker.client.notifier
         # If the previous process crashed, wait for the broker before loading the settings. A cached value may have
         # caused the crash, and the broker may hold a correction.
         if starter is not Starter.POOL:
@@ -101,8 +101,8 @@ def report_start(run: Run[Any]) -> None:
         if _is_empty(run):
             _log.warning("%s starts without pushed values, because none are cached", binding.service)
         return
-    if binding.snapshot and _log.isEnabledFor(logging.DEBUG):
-        worker.unlogged_starts.append(binding.snapshot)
+    if binding.resolution and _log.isEnabledFor(logging.DEBUG):
+        worker.unlogged_starts.append(binding.resolution)
     # `fetch` may have left a marker file that makes the next start wait longer for the broker, in case the cached
     # values crash the application. Delete the file, because this worker is now running, and will receive
     # whatever `fetch` has missed.

@@ -51,7 +51,7 @@ def load_first_settings(binding: Binding[Any], client: Client | None, end_s: flo
 
 def _wait_for_broker(binding: Binding[Any], client: Client, end_s: float) -> None:
     client.hurry_until(end_s)
-    client.signal.wait(lambda: binding.is_closed or _has_caught_up(client), end_s - time.monotonic())
+    client.notifier.wait(lambda: binding.is_closed or _has_caught_up(client), end_s - time.monotonic())
 
 
 def _has_caught_up(client: Client) -> bool:

@@ -1,1 +1,1 @@
-"""Validating the fleet's values with a settings class, and choosing which ones to reject. Start at `snapshot`."""
+"""Validating the fleet's values with a settings class, and choosing which ones to reject. Start at `resolution`."""

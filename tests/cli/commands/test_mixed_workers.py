@@ -11,7 +11,7 @@ from pydantic import AliasChoices, BaseModel, Field, SecretStr, create_model, fi
 from tars_settings import Live, LocalKeys, Settings, Status
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.answers import describe_result
+from tars_settings.ui.responses import describe_result
 from tars_settings.ui.views.page_state import describe_page
 from tests.fleet.members import report
 from tests.support.command_line import Person

@@ -15,7 +15,7 @@ import pytest
 
 from tars_settings import Fleet, Live, Settings
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.rollout.plan import Plan
+from tars_settings.fleet.rollout.request import RolloutRequest
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.writing import journal_writer
 from tests.support.brokers import Mosquitto
@@ -41,7 +41,7 @@ def kitchen(join: Callable[..., Live[Any]]) -> Live[Any]:
 
 def start_canary(person: Person) -> None:
     with patch.dict(os.environ, person.environment), Fleet() as fleet:
-        make_canaries(fleet, Plan(SERVICE, Changes({"vad_threshold": 0.99}), ("canary",))).push(0)
+        make_canaries(fleet, RolloutRequest(SERVICE, Changes({"vad_threshold": 0.99}), ("canary",))).push(0)
 
 
 def settle(ann: Person) -> None:

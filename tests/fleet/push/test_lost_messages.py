@@ -286,7 +286,7 @@ def test_two_pushes_that_are_both_rolled_back_leave_a_message_that_every_broker_
             finish_an_earlier_catch_up_first(client)
         write(client, *arguments)
         if is_push:
-            assert client.signal.wait(lambda: len(client.peer.store.journals("web")) == 2, 60)
+            assert client.notifier.wait(lambda: len(client.peer.store.journals("web")) == 2, 60)
 
     def push_too_much(operator, key):
         with pytest.raises(PushError, match="rolled back"):

@@ -17,7 +17,7 @@ from tars_settings.fleet.push import preflight
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot import health
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.ui.answers import describe_result
+from tars_settings.ui.responses import describe_result
 from tests.fleet.queried_settings import ModelSettings, SilentSettings
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, TtsSettings, invent_worker

@@ -24,8 +24,8 @@ from tars_settings.settings.fields import fields_of
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.inputs import build_input
+from tars_settings.settings.validation.resolution import Resolution, reject_changes, resolve, select
 from tars_settings.settings.validation.resolver import Resolver
-from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes, select
 from tars_settings.settings.validation.value_parsing import to_field_input
 from tests.support.assignments import push
 
@@ -73,8 +73,8 @@ class Stt(Settings, service="stt-worker"):
     buried: int = Field(default=0, validation_alias=AliasPath("deep", "buried"))
 
 
-def build(assignments: list[Assignment], **arguments: Any) -> Snapshot[Stt]:
-    return build_snapshot(Stt, read_local_values(Stt, Stt(**arguments)), assignments)
+def build(assignments: list[Assignment], **arguments: Any) -> Resolution[Stt]:
+    return resolve(Stt, read_local_values(Stt, Stt(**arguments)), assignments)
 
 
 @pytest.mark.parametrize(
@@ -124,10 +124,10 @@ def test_a_push_to_a_part_keeps_the_other_parts(values: Any, arguments: Any, exp
 
 def test_keys_that_do_not_apply_are_overridden_or_unknown() -> None:
     values = {"size": 2, "device": "a", "audio.gain": 3, "audio.other": 1, "buried": 1, "other": 1, "pet.tricks": 1}
-    snapshot = build(push(1, values), size=5, audio={"gain": 6})
-    assert snapshot.settings.model_dump() == Stt(size=5, audio={"gain": 6}).model_dump()
-    assert set(snapshot.hidden) == {"size", "device", "audio.gain"}
-    assert set(snapshot.unknown) == {"audio.other", "buried", "other", "pet.tricks"}
+    resolution = build(push(1, values), size=5, audio={"gain": 6})
+    assert resolution.settings.model_dump() == Stt(size=5, audio={"gain": 6}).model_dump()
+    assert set(resolution.hidden) == {"size", "device", "audio.gain"}
+    assert set(resolution.unknown) == {"audio.other", "buried", "other", "pet.tricks"}
 
 
 def test_a_setting_can_be_pushed_by_its_alias_or_variable() -> None:
@@ -146,10 +146,10 @@ def test_a_variable_wins_over_the_field_name_in_the_same_push() -> None:
 
 def test_reports_use_the_names_that_were_pushed() -> None:
     assignments = push(1, {"STT_LABEL": "a"}, "_all") + push(2, {"label": "b", "old_level": 1})
-    snapshot = build(assignments + push(3, {"STT_SIZE": "large"}), level=5)
-    assert [(refusal.epoch, refusal.key) for refusal in snapshot.refused] == [(3, "STT_SIZE")]
-    assert [(shadow.scope, shadow.key) for shadow in snapshot.shadowed] == [("_all", "STT_LABEL")]
-    assert snapshot.hidden == ("level", "old_level")
+    resolution = build(assignments + push(3, {"STT_SIZE": "large"}), level=5)
+    assert [(refusal.epoch, refusal.key) for refusal in resolution.refused] == [(3, "STT_SIZE")]
+    assert [(shadow.scope, shadow.key) for shadow in resolution.shadowed] == [("_all", "STT_LABEL")]
+    assert resolution.hidden == ("level", "old_level")
 
 
 def test_rejecting_all_changes_keeps_the_settings_and_the_reasons_for_invalid_values() -> None:
@@ -174,16 +174,16 @@ def test_a_push_that_changes_nothing_in_an_optional_object_does_not_create_it() 
 
 
 def test_a_validator_that_exits_the_process_rejects_the_value() -> None:
-    snapshot = build(push(1, {"size": 2}) + push(2, {"fatal": 1}))
-    assert (snapshot.settings.size, snapshot.settings.fatal) == (2, 0)
-    assert "a validator tried to exit the process" in snapshot.refused[0].message
+    resolution = build(push(1, {"size": 2}) + push(2, {"fatal": 1}))
+    assert (resolution.settings.size, resolution.settings.fatal) == (2, 0)
+    assert "a validator tried to exit the process" in resolution.refused[0].message
 
 
 def test_a_dry_run_selects_the_values_that_a_new_worker_applies() -> None:
     assignments = push(1, {"STT_SIZE": 2, "size": 3}) + push(2, {"old_level": "high"})
-    snapshot, attempt = select(Stt, Resolver(Stt, read_local_values(Stt), None, None, None), assignments)
-    assert (snapshot.settings.size, attempt.error) == (2, None)
-    assert [(refusal.epoch, refusal.key) for refusal in snapshot.refused] == [(2, "old_level")]
+    resolution, attempt = select(Stt, Resolver(Stt, read_local_values(Stt), None, None, None), assignments)
+    assert (resolution.settings.size, attempt.error) == (2, None)
+    assert [(refusal.epoch, refusal.key) for refusal in resolution.refused] == [(2, "old_level")]
 
 
 class Limited(Settings, service="stt-worker"):
@@ -199,20 +199,20 @@ class Limited(Settings, service="stt-worker"):
 
 def test_the_previous_settings_stay_while_no_settings_are_valid() -> None:
     local = read_local_values(Limited)
-    before = build_snapshot(Limited, local, push(1, {"size": 1}))
+    before = resolve(Limited, local, push(1, {"size": 1}))
     Path("maintenance").touch()
-    after = build_snapshot(Limited, local, push(2, {"size": 2}), before)
+    after = resolve(Limited, local, push(2, {"size": 2}), before)
     assert after.settings is before.settings
     assert [(refusal.epoch, refusal.key, refusal.message) for refusal in after.refused] == [(2, "", "not now")]
     with pytest.raises(ValidationError, match="not now"):
-        build_snapshot(Limited, local, push(2, {"size": 2}))
+        resolve(Limited, local, push(2, {"size": 2}))
 
 
 def test_new_local_values_that_a_model_validator_rejects_are_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    before = build_snapshot(Limited, read_local_values(Limited), [])
+    before = resolve(Limited, read_local_values(Limited), [])
     monkeypatch.setenv("STT_SIZE", "13")
     with pytest.raises(ValidationError, match="not now"):
-        build_snapshot(Limited, read_local_values(Limited), [], before)
+        resolve(Limited, read_local_values(Limited), [], before)
 
 
 def test_the_error_for_a_missing_value_says_how_to_set_it() -> None:
@@ -220,7 +220,7 @@ def test_the_error_for_a_missing_value_says_how_to_set_it() -> None:
         url: str
 
     with pytest.raises(ValidationError, match=r"set STT_URL, or run `tars-settings push stt-worker url=\.\.\.`"):
-        build_snapshot(Required, read_local_values(Required), push(1, {"size": 1}))
+        resolve(Required, read_local_values(Required), push(1, {"size": 1}))
 
 
 def test_all_local_values_win_in_a_class_without_the_fleet_source() -> None:
@@ -242,5 +242,5 @@ def test_a_pushed_object_uses_the_aliases_of_the_union_member_that_has_all_of_it
     class Home(Settings, service="stt-worker"):
         pet: Cat | Robot | None = None
 
-    snapshot = build_snapshot(Home, read_local_values(Home), push(1, {"pet": {"lives": 2, "volts": 5}}))
-    assert snapshot.settings.pet == Robot(fuses=2, volts=5)
+    resolution = resolve(Home, read_local_values(Home), push(1, {"pet": {"lives": 2, "volts": 5}}))
+    assert resolution.settings.pet == Robot(fuses=2, volts=5)

@@ -8,7 +8,7 @@ from pydantic import AfterValidator, BaseModel, Field, ValidationError, field_va
 from tars_settings import Settings
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.validation.invalid_values import is_invalid_alone
-from tars_settings.settings.validation.snapshot import build_snapshot
+from tars_settings.settings.validation.resolution import resolve
 from tests.support.assignments import push
 
 Small = Annotated[int, Field(le=10)]
@@ -157,12 +157,12 @@ class NestedCrossField(Base):
 def test_a_value_that_depends_on_another_setting_is_retried(model, key, remedy):
     local = read_local_values(model)
     rejected = push(1, {key: 20})
-    running = build_snapshot(model, local, rejected)
+    running = resolve(model, local, rejected)
     assert [refusal.epoch for refusal in running.refused] == [1]
 
     pushes = [*rejected, *push(2, {remedy: True}), *push(3, {"other": 20})]
     for previous in (running, None):
-        assert [refusal.epoch for refusal in build_snapshot(model, local, pushes, previous).refused] == [3]
+        assert [refusal.epoch for refusal in resolve(model, local, pushes, previous).refused] == [3]
 
 
 def test_a_class_with_its_own_init_gives_no_evidence():
@@ -179,8 +179,8 @@ def test_a_class_with_its_own_init_gives_no_evidence():
 def test_an_invalid_value_is_no_longer_rejected_once_a_higher_scope_overrides_it():
     service = [*push(1, {"size": 20}), *push(2, {"checked": 20}), *push(3, {"sizes": [1]}), *push(5, {"sizes": [2]})]
     group = push(4, {"size": 5}, scope="stt-worker@east")
-    snapshot = build_snapshot(Independent, read_local_values(Independent), [*service, *group])
-    assert [refusal.epoch for refusal in snapshot.refused] == [2]
+    resolution = resolve(Independent, read_local_values(Independent), [*service, *group])
+    assert [refusal.epoch for refusal in resolution.refused] == [2]
 
 
 def test_a_running_worker_retries_an_invalid_value_on_each_push(tmp_path):
@@ -194,9 +194,9 @@ def test_a_running_worker_retries_an_invalid_value_on_each_push(tmp_path):
 
     local = read_local_values(Files)
     pushes = [*push(1, {"file": "model.bin"}), *push(2, {"other": 20})]
-    running = build_snapshot(Files, local, pushes)
+    running = resolve(Files, local, pushes)
     assert running.settings.file == "."
 
     (tmp_path / "model.bin").touch()
-    running = build_snapshot(Files, local, [*pushes, *push(3, {"other": 30})], running)
+    running = resolve(Files, local, [*pushes, *push(3, {"other": 30})], running)
     assert running.settings.file == "model.bin"

@@ -13,7 +13,7 @@ from tars_settings.limits import MAX_LOCAL_LENGTH, MAX_STATUS_ITEMS, MAX_STATUS_
 from tars_settings.protocol.status import LocalKeys
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
-from tars_settings.settings.validation.snapshot import build_snapshot
+from tars_settings.settings.validation.resolution import resolve
 
 
 class Audio(BaseModel):
@@ -40,7 +40,7 @@ class Stt(Settings, service="stt-worker"):
 
 
 def reported(model: type[Settings], **arguments: Any) -> list[LocalKey]:
-    return build_snapshot(model, read_local_values(model, model(**arguments)), ()).local
+    return resolve(model, read_local_values(model, model(**arguments)), ()).local
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from pydantic import BaseModel, Field, model_validator
 from tars_settings import Settings
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.model import read_local_values
-from tars_settings.settings.validation.snapshot import build_snapshot
+from tars_settings.settings.validation.resolution import resolve
 
 SERVICE, GROUP = "app", "app@group"
 UNSET = object()
@@ -105,10 +105,10 @@ CASES = {
 def test_running_and_restarted_workers_resolve_a_conflict(steps, changed, rejected):
     local, running = read_local_values(PoolSettings), None
     for now in range(10, 10 * len(steps) + 20, 10):
-        running = build_snapshot(PoolSettings, local, assignments_at(steps, now), running)
-    for snapshot in (running, build_snapshot(PoolSettings, local, assignments_at(steps, now))):
-        assert snapshot.settings.model_dump(exclude_defaults=True) == changed
-        assert sorted(refusal.epoch for refusal in snapshot.refused) == rejected
+        running = resolve(PoolSettings, local, assignments_at(steps, now), running)
+    for resolution in (running, resolve(PoolSettings, local, assignments_at(steps, now))):
+        assert resolution.settings.model_dump(exclude_defaults=True) == changed
+        assert sorted(refusal.epoch for refusal in resolution.refused) == rejected
 
 
 def test_a_part_that_was_unset_from_an_object_stays_gone():
@@ -118,5 +118,5 @@ def test_a_part_that_was_unset_from_an_object_stays_gone():
         push(SERVICE, pool={"size": 600}),
         push(GROUP, **{"pool.size": UNSET}),
     ]
-    snapshot = build_snapshot(NestedSettings, read_local_values(NestedSettings), assignments_at(steps, 99))
-    assert (snapshot.settings.pool.size, [refusal.epoch for refusal in snapshot.refused]) == (1, [3])
+    resolution = resolve(NestedSettings, read_local_values(NestedSettings), assignments_at(steps, 99))
+    assert (resolution.settings.pool.size, [refusal.epoch for refusal in resolution.refused]) == (1, [3])

@@ -16,7 +16,7 @@ from starlette.testclient import TestClient
 from tars_settings import Fleet, Settings
 from tars_settings.mask import MASK
 from tars_settings.ui import create_app
-from tars_settings.ui.answers import WorkerAnswer, search_workers
+from tars_settings.ui.responses import WorkerAnswer, search_workers
 from tars_settings.ui.views.page_state import describe_page
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until

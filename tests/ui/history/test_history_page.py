@@ -11,7 +11,7 @@ from pydantic import BaseModel, SecretStr
 
 from tars_settings import Live, Settings
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.rollout.plan import Plan
+from tars_settings.fleet.rollout.request import RolloutRequest
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.views.page_state import describe_page
@@ -174,7 +174,7 @@ def test_an_operator_who_returns_sees_why_a_rollout_was_aborted(
 def test_a_stalled_rollout_promises_no_promotion(
     page: Page, address: str, tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    canaries = make_canaries(tars_fleet, Plan("app", Changes({"limit": 9}), ("porto",), 0))
+    canaries = make_canaries(tars_fleet, RolloutRequest("app", Changes({"limit": 9}), ("porto",), 0))
     canaries.push(0)
     now = time.time
     monkeypatch.setattr(time, "time", lambda: now() + 120)
@@ -223,7 +223,7 @@ def test_two_bad_pushes_are_rolled_back_in_turn(
 def test_the_alarm_stops_the_rollout_of_a_canary_stage(
     page: Page, address: str, tars_fleet: InMemoryFleet, apps: list[Live[App]]
 ) -> None:
-    make_canaries(tars_fleet, Plan("app", Changes({"limit": 9}), ("porto",), 600)).push(0)
+    make_canaries(tars_fleet, RolloutRequest("app", Changes({"limit": 9}), ("porto",), 600)).push(0)
     apps[0].set_problem("disk", "almost full")
     page.goto(address)
     buttons = page.get_by_label("Health").get_by_role("button")

@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tars_settings import BrokerError, Fleet, PushResult, WorkerKey
-from tars_settings.ui.answers import describe_result
+from tars_settings.ui.responses import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.runtimes import change_runtime
 from tests.ui.actions import (

@@ -19,7 +19,7 @@ from tars_settings.fleet.snapshot import (
 )
 from tars_settings.protocol.names import ALL, is_name
 from tars_settings.protocol.status import is_frozen
-from tars_settings.ui.answers import ServiceAnswer
+from tars_settings.ui.responses import ServiceAnswer
 
 Health = Literal["problem", "lost", "stopped", "healthy"]
 """`problem` and `lost` are unhealthy. A `stopped` worker has shut down gracefully. A `lost` one gave no reason."""

@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 from tars_settings.limits import MAX_REASON_LENGTH
 
-_MARKER = re.compile(
+_TEXT_MARKER = re.compile(
     r"(?:take back push (?P<undo>[0-9]{1,20})|return to push (?P<to>[0-9]{1,20})"
     r"|first try for (?P<service>[a-z0-9_-]+))(?:: |\Z)"
 )
 
 
-class Marker(NamedTuple):
+class TextMarker(NamedTuple):
     """A reason that starts with a marker."""
 
     kind: str
@@ -25,12 +25,12 @@ class Marker(NamedTuple):
     """The free text that follows."""
 
 
-def parse_marker(reason: str) -> Marker | None:
+def parse_text_marker(reason: str) -> TextMarker | None:
     """Return the parts of a reason, or None if it has no marker."""
-    match = _MARKER.match(reason)
+    match = _TEXT_MARKER.match(reason)
     if match is None or match.lastgroup is None:
         return None
-    return Marker(kind=match.lastgroup, argument=match[match.lastgroup], note=reason[match.end() :])
+    return TextMarker(kind=match.lastgroup, argument=match[match.lastgroup], note=reason[match.end() :])
 
 
 def with_note(marker: str, note: str) -> str:
@@ -38,17 +38,17 @@ def with_note(marker: str, note: str) -> str:
     return f"{marker}: {note}"[:MAX_REASON_LENGTH] if note and not marker.endswith(f": {note}") else marker
 
 
-def undo_marker(epoch: int) -> str:
+def undo_text_marker(epoch: int) -> str:
     """Return the reason for the rollback of one push."""
     return f"take back push {epoch}"
 
 
-def restore_marker(epoch: int) -> str:
+def restore_text_marker(epoch: int) -> str:
     """Return the reason for a rollback to the state after a push."""
     return f"return to push {epoch}"
 
 
-def canary_marker(service: str) -> str:
+def canary_text_marker(service: str) -> str:
     """Return the reason for a canary stage of a rollout to a service."""
     return f"first try for {service}"
 
@@ -63,10 +63,10 @@ def as_free_text(reason: str) -> str:
 
     A reason such as `take back push 3` gets a leading space, or readers would take the push for a rollback.
     """
-    return f" {reason}" if _MARKER.match(reason) else reason
+    return f" {reason}" if _TEXT_MARKER.match(reason) else reason
 
 
-def without_marker(reason: str) -> str:
+def without_text_marker(reason: str) -> str:
     """Return the free text of a reason."""
-    marker = parse_marker(reason)
+    marker = parse_text_marker(reason)
     return marker.note if marker else reason

@@ -20,8 +20,8 @@ from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import look_up, put, whole_keys_of
 from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap, quote_name
-from tars_settings.protocol.reason_markers import canary_marker, with_note
 from tars_settings.protocol.reasons import RolloutStep
+from tars_settings.protocol.text_markers import canary_text_marker, with_note
 from tars_settings.schema.encoding import encode_value
 
 DEFAULT_BAKE_S = 600
@@ -29,7 +29,7 @@ UNUSED_KINDS: Final = ("hidden", "unknown", "restart")
 """The kinds of note and caveat whose worker does not test a value."""
 
 
-class Plan(Struct, frozen=True):
+class RolloutRequest(Struct, frozen=True):
     """The arguments of `Fleet.roll_out`. Raises PushError if they do not describe a rollout."""
 
     service: str
@@ -71,7 +71,7 @@ class Plan(Struct, frozen=True):
 
     def canary_changes(self, stage: int) -> Changes:
         """Return the push for a canary stage. It outlasts the remaining stages, and expires if the operator dies."""
-        reason = with_note(canary_marker(self.service), self.changes.reason)
+        reason = with_note(canary_text_marker(self.service), self.changes.reason)
         return replace(self.changes, reason=reason, for_s=self.bake_s * (len(self.groups) - stage) + CANARY_MARGIN_S)
 
 
@@ -108,7 +108,7 @@ def _find_reordered(snapshot: FleetSnapshot, service: str, values: Mapping[str, 
     for key, value in values.items():
         put(new, key, encode_value(key, value))
     # Compare only the settings that are pushed whole, because pushing single entries does not set their order.
-    whole = [key for key in snapshot._scope_schema(service).settings if not values.keys().isdisjoint(keys_above(key))]
+    whole = [key for key in snapshot.scope_schema(service).settings if not values.keys().isdisjoint(keys_above(key))]
     return [key for key in whole if has_other_order(look_up(present, key), look_up(new, key))]
 
 
@@ -139,15 +139,15 @@ def require_testable(scope: str, keys: Iterable[str], online: set[str], notes: C
             )
 
 
-def check_stages(snapshot: FleetSnapshot, plan: Plan) -> None:
+def check_stages(snapshot: FleetSnapshot, request: RolloutRequest) -> None:
     """Raise PushError if the workers' schemas and statuses already show that a stage would fail `require_testable`."""
     # Imported here, so that the many commands that need no preview do not load that package.
     from tars_settings.fleet.preview.preview import preview_push
 
-    for stage, scope in enumerate(plan.scopes):
+    for stage, scope in enumerate(request.scopes):
         pending_restarts = {it.name: KeySet(it.status.restart) for it in snapshot.workers(scope) if it.is_online}
         notes = []
-        for caveat in preview_push(snapshot, scope, plan.canary_changes(stage)).impact.caveats:
+        for caveat in preview_push(snapshot, scope, request.canary_changes(stage)).impact.caveats:
             if caveat.kind not in UNUSED_KINDS:
                 continue
             for name in caveat.workers:
@@ -159,4 +159,4 @@ def check_stages(snapshot: FleetSnapshot, plan: Plan) -> None:
                 if caveat.kind == "restart" and pending_restarts[name].overlaps(caveat.key):
                     continue
                 notes.append(Note(name, caveat.kind, caveat.key))
-        require_testable(scope, plan.changes.values, online=set(pending_restarts), notes=notes)
+        require_testable(scope, request.changes.values, online=set(pending_restarts), notes=notes)

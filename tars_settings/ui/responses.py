@@ -308,7 +308,7 @@ def _find_inherited(snapshot: FleetSnapshot, scope: str, settings: Iterable[Sett
     pushed = snapshot.inherited(scope)
     assignments = snapshot.pushes.assignments(snapshot.scopes_above(scope)[:-1])
     whole_keys = whole_keys_of(effective(snapshot.with_current_names(assignments, scope)))
-    schemas = snapshot._scope_schema(scope).schemas
+    schemas = snapshot.scope_schema(scope).schemas
     values = {}
     for setting in settings:
         key, default = setting.info.key, setting.info.default

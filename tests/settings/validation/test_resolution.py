@@ -30,7 +30,7 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.fields import variables
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.stored_values import decode_assignments
-from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
+from tars_settings.settings.validation.resolution import Resolution, resolve
 from tests.support.assignments import push
 
 
@@ -67,33 +67,35 @@ class SttSettings(Settings, service="stt-worker"):
         return self
 
 
-def build(assignments: Iterable[Assignment], previous: Snapshot[SttSettings] | None = None) -> Snapshot[SttSettings]:
-    return build_snapshot(SttSettings, read_local_values(SttSettings), list(assignments), previous)
+def build(
+    assignments: Iterable[Assignment], previous: Resolution[SttSettings] | None = None
+) -> Resolution[SttSettings]:
+    return resolve(SttSettings, read_local_values(SttSettings), list(assignments), previous)
 
 
-def refused(snapshot: Snapshot[Any]) -> list[tuple[int, str]]:
-    return [(refusal.epoch, refusal.key) for refusal in snapshot.refused]
+def refused(resolution: Resolution[Any]) -> list[tuple[int, str]]:
+    return [(refusal.epoch, refusal.key) for refusal in resolution.refused]
 
 
 def test_only_the_invalid_key_of_a_push_is_left_out_and_its_older_value_applies() -> None:
-    snapshot = build([*push(1, {"vad_threshold": 0.2}), *push(2, {"vad_threshold": 7, "model": "large"})])
-    assert (snapshot.settings.vad_threshold, snapshot.settings.model) == (0.2, "large")
-    assert refused(snapshot) == [(2, "vad_threshold")]
-    assert snapshot.refused[0].message == "Input should be less than or equal to 1"
+    resolution = build([*push(1, {"vad_threshold": 0.2}), *push(2, {"vad_threshold": 7, "model": "large"})])
+    assert (resolution.settings.vad_threshold, resolution.settings.model) == (0.2, "large")
+    assert refused(resolution) == [(2, "vad_threshold")]
+    assert resolution.refused[0].message == "Input should be less than or equal to 1"
 
 
 def test_the_value_of_the_strongest_scope_is_left_out() -> None:
     service = push(5, {"vad_threshold": 0.2})
-    snapshot = build([*service, *push(1, {"vad_threshold": 7}, scope="stt-worker@pi-3")])
-    assert snapshot.settings.vad_threshold == 0.2
-    assert [refusal.scope for refusal in snapshot.refused] == ["stt-worker@pi-3"]
+    resolution = build([*service, *push(1, {"vad_threshold": 7}, scope="stt-worker@pi-3")])
+    assert resolution.settings.vad_threshold == 0.2
+    assert [refusal.scope for refusal in resolution.refused] == ["stt-worker@pi-3"]
 
 
 def test_an_error_that_names_no_key_leaves_out_the_newest_push_as_a_whole() -> None:
-    snapshot = build([*push(1, {"model": "large"}), *push(2, {"low": 20, "vad_threshold": 0.1})])
-    assert (snapshot.settings.model, snapshot.settings.low, snapshot.settings.vad_threshold) == ("large", 1, 0.5)
-    assert refused(snapshot) == [(2, "")]
-    assert snapshot.refused[0].message == "low must not be above high"
+    resolution = build([*push(1, {"model": "large"}), *push(2, {"low": 20, "vad_threshold": 0.1})])
+    assert (resolution.settings.model, resolution.settings.low, resolution.settings.vad_threshold) == ("large", 1, 0.5)
+    assert refused(resolution) == [(2, "")]
+    assert resolution.refused[0].message == "low must not be above high"
 
 
 @pytest.mark.parametrize(
@@ -108,8 +110,8 @@ def test_an_error_that_names_no_key_leaves_out_the_newest_push_as_a_whole() -> N
     ],
 )
 def test_a_wrong_push_takes_no_older_value_away(pushes: list[dict[str, Any]], expected: dict[str, Any]) -> None:
-    snapshot = build(assignment for epoch, values in enumerate(pushes, 1) for assignment in push(epoch, values))
-    assert snapshot.settings.model_dump(include=set(expected)) == expected
+    resolution = build(assignment for epoch, values in enumerate(pushes, 1) for assignment in push(epoch, values))
+    assert resolution.settings.model_dump(include=set(expected)) == expected
 
 
 NAMES = ("a", "b", "c")
@@ -145,8 +147,8 @@ def test_whatever_the_rules_are_a_push_that_is_valid_with_the_present_values_app
     rules.update(pairs)
     local = read_local_values(RuledSettings)
     assignments = [assignment for epoch, values in enumerate(pushes, 1) for assignment in push(epoch, values)]
-    before = build_snapshot(RuledSettings, local, assignments)
-    after = build_snapshot(RuledSettings, local, [*assignments, *push(99, newest)], before)
+    before = resolve(RuledSettings, local, assignments)
+    after = resolve(RuledSettings, local, [*assignments, *push(99, newest)], before)
     expected = before.settings.model_dump() | newest
     if all(expected[first] <= expected[second] for first, second in rules):
         assert after.settings.model_dump(include=set(newest)) == newest
@@ -181,15 +183,15 @@ OTHERS = st.sampled_from([("tls", True), ("tls", False), ("port", 1883), ("port"
 @given(st.lists(st.lists(NUMBERS | OTHERS, min_size=1, max_size=2).map(dict), min_size=2, max_size=12))
 def test_no_push_resets_a_value_that_it_does_not_name(pushes: list[dict[str, Any]]) -> None:
     local = read_local_values(PortSettings)
-    assignments, snapshot = list[Assignment](), build_snapshot(PortSettings, local, [])
+    assignments, resolution = list[Assignment](), resolve(PortSettings, local, [])
     for epoch, values in enumerate(pushes, 1):
         assignments += push(epoch, values)
-        before, snapshot = snapshot, build_snapshot(PortSettings, local, assignments.copy(), snapshot)
+        before, resolution = resolution, resolve(PortSettings, local, assignments.copy(), resolution)
         for key in PortSettings.model_fields:
-            old, new = _read(before, key), _read(snapshot, key)
+            old, new = _read(before, key), _read(resolution, key)
             assert new == old or new[0] > old[0], f"{key} after {values}"
-    started = build_snapshot(PortSettings, local, assignments)
-    assert (snapshot.settings, snapshot.refused) == (started.settings, started.refused)
+    started = resolve(PortSettings, local, assignments)
+    assert (resolution.settings, resolution.refused) == (started.settings, started.refused)
 
 
 world: set[str | None] = set()
@@ -226,10 +228,10 @@ CHANGES = st.fixed_dictionaries(
 ).filter(bool)
 
 
-def _read(snapshot: Snapshot[Any], key: str) -> tuple[int, Any]:
+def _read(resolution: Resolution[Any], key: str) -> tuple[int, Any]:
     """Return the number of the push whose value is in use, and the value."""
-    epochs = [assignment.epoch for assignment in snapshot.assignments if assignment.key == key]
-    return max(epochs, default=0), reduce(getattr, key.split("."), snapshot.settings)
+    epochs = [assignment.epoch for assignment in resolution.assignments if assignment.key == key]
+    return max(epochs, default=0), reduce(getattr, key.split("."), resolution.settings)
 
 
 @given(
@@ -245,18 +247,18 @@ def test_no_accepted_value_changes_because_of_another_key(
         for name, value in environment.items():
             patch.setenv(name, value)
         local = read_local_values(WorldSettings)
-    snapshot = build_snapshot(WorldSettings, local, [])
+    resolution = resolve(WorldSettings, local, [])
     assignments: list[Assignment] = []
     for epoch, (changes, existing) in enumerate(steps, 1):
         world.clear()
         world.update(existing)
         assignments += push(epoch, changes, "world")
-        before, snapshot = snapshot, build_snapshot(WorldSettings, local, assignments, snapshot)
+        before, resolution = resolution, resolve(WorldSettings, local, assignments, resolution)
         for key in ("file", "device", "tls.file", "tls.days", "volume"):
-            old, new = _read(before, key), _read(snapshot, key)
+            old, new = _read(before, key), _read(resolution, key)
             assert new == old or new[0] > old[0], f"{key} after {changes}"
     world.update("abc")
-    running, started = (build_snapshot(WorldSettings, local, assignments, former) for former in (snapshot, None))
+    running, started = (resolve(WorldSettings, local, assignments, former) for former in (resolution, None))
     assert (running.settings, running.refused) == (started.settings, started.refused)
 
 
@@ -264,15 +266,15 @@ def test_no_accepted_value_changes_because_of_another_key(
 def test_an_unrelated_refusal_keeps_no_worker_on_old_values(place: int) -> None:
     pushes: list[dict[str, Any]] = [{"low": 20}, {"high": 30}]
     pushes.insert(place, {"time_zone": "Nowhere/Land"})
-    snapshot = build(assignment for epoch, values in enumerate(pushes, 1) for assignment in push(epoch, values))
-    assert (snapshot.settings.low, snapshot.settings.high) == (20, 30)
-    assert refused(snapshot) == [(place + 1, "")]
+    resolution = build(assignment for epoch, values in enumerate(pushes, 1) for assignment in push(epoch, values))
+    assert (resolution.settings.low, resolution.settings.high) == (20, 30)
+    assert refused(resolution) == [(place + 1, "")]
 
 
 def test_a_refused_value_that_was_replaced_is_not_reported() -> None:
     bad = push(1, {"vad_threshold": 7})
-    snapshot = build([*bad, *push(2, {"low": 20}), *push(3, {"low": 5})])
-    assert (snapshot.settings.low, refused(snapshot)) == (5, [(1, "vad_threshold")])
+    resolution = build([*bad, *push(2, {"low": 20}), *push(3, {"low": 5})])
+    assert (resolution.settings.low, refused(resolution)) == (5, [(1, "vad_threshold")])
 
 
 def test_a_refusal_before_a_required_value_holds_nothing_back() -> None:
@@ -281,8 +283,8 @@ def test_a_refusal_before_a_required_value_holds_nothing_back() -> None:
         port: int = 1
 
     pushes = [*push(1, {"port": "bad"}), *push(2, {"host": "a"}), *push(3, {"host": "b"})]
-    snapshot = build_snapshot(Required, read_local_values(Required), pushes)
-    assert (snapshot.settings.model_dump(), refused(snapshot)) == ({"host": "b", "port": 1}, [(1, "port")])
+    resolution = resolve(Required, read_local_values(Required), pushes)
+    assert (resolution.settings.model_dump(), refused(resolution)) == ({"host": "b", "port": 1}, [(1, "port")])
 
 
 def test_pushes_after_a_bad_one_apply() -> None:
@@ -290,36 +292,36 @@ def test_pushes_after_a_bad_one_apply() -> None:
     good = [
         change for epoch in range(4, 20) for change in push(epoch, {f"audio.{'gain' if epoch % 2 else 'rate'}": epoch})
     ]
-    snapshot = build([*bad, *good])
-    assert refused(snapshot) == [(2, ""), (3, "")]
-    assert (snapshot.settings.model, snapshot.settings.audio.gain) == ("large", 19)
+    resolution = build([*bad, *good])
+    assert refused(resolution) == [(2, ""), (3, "")]
+    assert (resolution.settings.model, resolution.settings.audio.gain) == ("large", 19)
 
 
 def test_a_push_that_the_class_does_not_use_is_not_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MODEL", "environment")
-    snapshot = build([*push(1, {"low": 20}), *push(2, {"model": "hidden"}), *push(3, {"unknown": 1})])
-    assert refused(snapshot) == [(1, "")]
+    resolution = build([*push(1, {"low": 20}), *push(2, {"model": "hidden"}), *push(3, {"unknown": 1})])
+    assert refused(resolution) == [(1, "")]
 
 
 def test_a_push_to_an_instance_can_be_the_newest_one() -> None:
     service = push(100, {"low": 5}, at=10)
-    snapshot = build([*service, *push(1, {"high": 2}, scope="stt-worker@pi-3", at=20)])
-    assert (snapshot.settings.low, snapshot.settings.high) == (5, 9)
+    resolution = build([*service, *push(1, {"high": 2}, scope="stt-worker@pi-3", at=20)])
+    assert (resolution.settings.low, resolution.settings.high) == (5, 9)
 
 
 def test_an_error_of_a_nested_model_leaves_out_its_newest_value() -> None:
     pushes = [*push(1, {"audio.gain": 2}), *push(2, {"audio.rate": 90_000}), *push(3, {"model": "large"})]
-    snapshot = build(pushes)
-    assert (snapshot.settings.audio.gain, snapshot.settings.audio.rate) == (2, 16_000)
-    assert refused(snapshot) == [(2, "audio.rate")]
+    resolution = build(pushes)
+    assert (resolution.settings.audio.gain, resolution.settings.audio.rate) == (2, 16_000)
+    assert refused(resolution) == [(2, "audio.rate")]
 
 
 def test_a_validator_can_raise_any_exception() -> None:
     first = push(1, {"time_zone": "Europe/Berlin"})
     pushes = [*first, *push(2, {"time_zone": "Nowhere/Land"}), *push(3, {"model": "large"})]
-    for snapshot in (build(pushes), build(pushes, build(first))):
-        assert snapshot.settings.time_zone == "Europe/Berlin"
-        assert "ZoneInfoNotFoundError" in snapshot.refused[0].message
+    for resolution in (build(pushes), build(pushes, build(first))):
+        assert resolution.settings.time_zone == "Europe/Berlin"
+        assert "ZoneInfoNotFoundError" in resolution.refused[0].message
 
 
 def test_a_refused_value_is_tried_again_with_every_change() -> None:
@@ -336,19 +338,19 @@ def test_a_required_value_that_was_unset_applies_until_it_is_set_again() -> None
         port: int = 1
 
     local = read_local_values(Required)
-    first = build_snapshot(Required, local, push(1, {"host": "a"}))
+    first = resolve(Required, local, push(1, {"host": "a"}))
     pushes = [*push(1, {"host": "a"}), *push(2, {}, unset=("host",)), *push(3, {"port": 2})]
-    for snapshot in (build_snapshot(Required, local, pushes), build_snapshot(Required, local, pushes, first)):
-        assert snapshot.settings.model_dump() == {"host": "a", "port": 2}
-        assert refused(snapshot) == [(2, "host")]
+    for resolution in (resolve(Required, local, pushes), resolve(Required, local, pushes, first)):
+        assert resolution.settings.model_dump() == {"host": "a", "port": 2}
+        assert refused(resolution) == [(2, "host")]
 
 
 def test_hidden_and_unknown_keys_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AUDIO__RATE", "5")
     monkeypatch.setenv("MODEL", "environment")
-    snapshot = build(push(1, {"audio": {"rate": 7, "gain": 2}, "model": "fleet", "newer": 1}))
-    assert (snapshot.settings.audio, snapshot.settings.model) == (Audio(gain=2, rate=5), "environment")
-    assert (snapshot.hidden, snapshot.unknown) == (("audio.rate", "model"), ("newer",))
+    resolution = build(push(1, {"audio": {"rate": 7, "gain": 2}, "model": "fleet", "newer": 1}))
+    assert (resolution.settings.audio, resolution.settings.model) == (Audio(gain=2, rate=5), "environment")
+    assert (resolution.hidden, resolution.unknown) == (("audio.rate", "model"), ("newer",))
 
 
 # Values of this process
@@ -366,9 +368,9 @@ class WithCache(Settings, service="stt-worker", env_nested_delimiter="__"):
 def test_a_settings_class_in_another_one_keeps_its_own_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CACHE_HOST", "kitchen")
     monkeypatch.setenv("CACHE__PORT", "2")
-    snapshot = build_snapshot(WithCache, read_local_values(WithCache), push(1, {"cache": {"host": "a", "port": 3}}))
-    assert snapshot.settings.cache == Cache(host="kitchen", port=2)
-    assert snapshot.hidden == ("cache.host", "cache.port")
+    resolution = resolve(WithCache, read_local_values(WithCache), push(1, {"cache": {"host": "a", "port": 3}}))
+    assert resolution.settings.cache == Cache(host="kitchen", port=2)
+    assert resolution.hidden == ("cache.host", "cache.port")
     assert variables(WithCache, "cache.host") == ["CACHE__HOST", "CACHE_HOST"]
 
 
@@ -390,12 +392,12 @@ def test_a_local_value_that_becomes_invalid_stays_and_stops_no_push(
     file.touch()
     monkeypatch.setenv("CERTIFICATE", str(file))
     local = read_local_values(WithFile)
-    first = build_snapshot(WithFile, local, [])
+    first = resolve(WithFile, local, [])
     file.unlink()
-    second = build_snapshot(WithFile, local, push(1, {"model": "large"}), first)
+    second = resolve(WithFile, local, push(1, {"model": "large"}), first)
     assert second.settings == WithFile.model_construct(certificate=file, model="large")
     for invalid in (["not text"], "forbidden"):
-        third = build_snapshot(WithFile, local, [*push(1, {"model": "large"}), *push(2, {"model": invalid})], second)
+        third = resolve(WithFile, local, [*push(1, {"model": "large"}), *push(2, {"model": invalid})], second)
         assert (third.settings.model, third.refused[0].epoch) == ("large", 2)
 
 
@@ -407,34 +409,34 @@ class OptionalFile(Settings, service="optional"):
 def test_none_stays_in_use_until_it_is_set_again_also_if_it_is_not_valid_any_more() -> None:
     world.update("ab", [None])
     local, pushes = read_local_values(OptionalFile), push(1, {"file": None}, "optional")
-    first = build_snapshot(OptionalFile, local, pushes)
+    first = resolve(OptionalFile, local, pushes)
     world.remove(None)
     pushes += push(2, {"volume": 2}, "optional")
-    second = build_snapshot(OptionalFile, local, pushes, first)
+    second = resolve(OptionalFile, local, pushes, first)
     assert (second.settings.model_dump(), second.refused) == ({"file": None, "volume": 2}, ())
-    third = build_snapshot(OptionalFile, local, [*pushes, *push(3, {"file": "b"}, "optional")], second)
+    third = resolve(OptionalFile, local, [*pushes, *push(3, {"file": "b"}, "optional")], second)
     assert third.settings.model_dump() == {"file": "b", "volume": 2}
 
 
 def test_new_local_values_take_no_pushed_one_away(monkeypatch: pytest.MonkeyPatch) -> None:
     world.update("abc")
     pushes = push(1, {"file": "b", "tls.file": "b"}, "world")
-    first = build_snapshot(WorldSettings, read_local_values(WorldSettings), pushes)
+    first = resolve(WorldSettings, read_local_values(WorldSettings), pushes)
     world.remove("b")
     monkeypatch.setenv("VOLUME", "2")
-    second = build_snapshot(WorldSettings, read_local_values(WorldSettings), pushes, first).settings
+    second = resolve(WorldSettings, read_local_values(WorldSettings), pushes, first).settings
     assert (second.volume, second.file, second.tls.file) == (2, "b", "b")
     monkeypatch.setenv("VOLUME", "9")
     with pytest.raises(ValidationError, match="volume"):
-        build_snapshot(WorldSettings, read_local_values(WorldSettings), pushes, first)
+        resolve(WorldSettings, read_local_values(WorldSettings), pushes, first)
 
 
 def test_new_local_values_lead_to_the_same_settings_as_a_restart(monkeypatch: pytest.MonkeyPatch) -> None:
     pushes = [*push(1, {"low": 12}), *push(2, {"top": 13}), *push(3, {"top": 4})]
-    running = build_snapshot(PortSettings, read_local_values(PortSettings), pushes)
+    running = resolve(PortSettings, read_local_values(PortSettings), pushes)
     monkeypatch.setenv("HIGH", "20")
     local = read_local_values(PortSettings)
-    running, started = (build_snapshot(PortSettings, local, pushes, former) for former in (running, None))
+    running, started = (resolve(PortSettings, local, pushes, former) for former in (running, None))
     assert (running.settings, running.refused) == (started.settings, started.refused)
 
 
@@ -481,12 +483,12 @@ def test_a_change_costs_a_limited_number_of_validations(is_start: bool) -> None:
     global count
     local = read_local_values(Counting)
     good = push(1, {"values.a": 5})
-    previous = None if is_start else build_snapshot(Counting, local, good)
+    previous = None if is_start else resolve(Counting, local, good)
     pushes = [assignment for epoch in range(2, 2500) for assignment in push(epoch, {f"values.k{epoch}": 101 + epoch})]
     count = 0
-    snapshot = build_snapshot(Counting, local, [*good, *pushes], previous, lambda: good)
-    assert snapshot.settings.values == {"a": 5}
-    assert len(snapshot.refused) == 2498
+    resolution = resolve(Counting, local, [*good, *pushes], previous, lambda: good)
+    assert resolution.settings.values == {"a": 5}
+    assert len(resolution.refused) == 2498
     assert count <= 80
 
 
@@ -494,8 +496,8 @@ def test_many_pushes_after_a_bad_one_cost_few_validations() -> None:
     global count
     good = [assignment for epoch in range(2, 2500) for assignment in push(epoch, {"validations": epoch})]
     count = 0
-    snapshot = build_snapshot(Counting, read_local_values(Counting), [*push(1, {"values.a": 101}), *good])
-    assert (snapshot.settings.validations, refused(snapshot)) == (2499, [(1, "")])
+    resolution = resolve(Counting, read_local_values(Counting), [*push(1, {"values.a": 101}), *good])
+    assert (resolution.settings.validations, refused(resolution)) == (2499, [(1, "")])
     assert count <= 80
 
 
@@ -508,9 +510,9 @@ def test_many_invalid_values_of_one_field_do_not_hold_back_the_others() -> None:
 
 
 def test_a_wrong_clock_of_a_writer_does_not_decide_which_push_is_left_out() -> None:
-    snapshot = build([*push(1, {"low": 5}, at=1000), *push(2, {"high": 3}, at=0)])
-    assert (snapshot.settings.low, snapshot.settings.high) == (5, 9)
-    assert refused(snapshot) == [(2, "")]
+    resolution = build([*push(1, {"low": 5}, at=1000), *push(2, {"high": 3}, at=0)])
+    assert (resolution.settings.low, resolution.settings.high) == (5, 9)
+    assert refused(resolution) == [(2, "")]
 
 
 class Database(BaseModel):
@@ -534,8 +536,8 @@ class AppSettings(Settings, service="app", env_nested_delimiter="__"):
         return self
 
 
-def build_app(values: dict[str, Any], previous: Snapshot[AppSettings] | None = None) -> Snapshot[AppSettings]:
-    return build_snapshot(AppSettings, read_local_values(AppSettings), push(1, values), previous)
+def build_app(values: dict[str, Any], previous: Resolution[AppSettings] | None = None) -> Resolution[AppSettings]:
+    return resolve(AppSettings, read_local_values(AppSettings), push(1, values), previous)
 
 
 def test_a_default_can_need_values_of_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -560,7 +562,7 @@ def test_damaged_last_known_good_values_are_ignored() -> None:
 # The object
 
 
-def test_fields_of_a_snapshot_cannot_be_assigned() -> None:
+def test_fields_of_a_resolution_cannot_be_assigned() -> None:
     class WithState(SttSettings):
         _calls: int = 0
 
@@ -569,7 +571,7 @@ def test_fields_of_a_snapshot_cannot_be_assigned() -> None:
             self.model = self.model.lower()
             return self
 
-    settings = build_snapshot(WithState, read_local_values(WithState), push(1, {"model": "LARGE"})).settings
+    settings = resolve(WithState, read_local_values(WithState), push(1, {"model": "LARGE"})).settings
     assert type(settings) is WithState
     assert settings.model == "large"
     with pytest.raises(FrozenSettingsError, match="model cannot be assigned: only a push changes live settings"):
@@ -582,12 +584,12 @@ def test_fields_of_a_snapshot_cannot_be_assigned() -> None:
     assert (settings.model, copy.model) == ("large", "mine")
 
 
-def test_a_snapshot_shows_no_secret() -> None:
+def test_a_resolution_shows_no_secret() -> None:
     class Secretive(Settings, service="stt-worker"):
         key: SecretStr = SecretStr("")
 
     local = read_local_values(Secretive)
-    assert "canary" not in repr(build_snapshot(Secretive, local, push(1, {"key": "canary"})))
+    assert "canary" not in repr(resolve(Secretive, local, push(1, {"key": "canary"})))
 
 
 def test_a_generated_default_stays_the_same_with_every_push() -> None:
@@ -597,8 +599,8 @@ def test_a_generated_default_stays_the_same_with_every_push() -> None:
         attempts: int = Field(default_factory=lambda values: values["retries"] + 1)
 
     local = read_local_values(RunSettings)
-    first = build_snapshot(RunSettings, local, [])
-    second = build_snapshot(RunSettings, local, push(1, {"retries": 5}), first)
+    first = resolve(RunSettings, local, [])
+    second = resolve(RunSettings, local, push(1, {"retries": 5}), first)
     assert second.settings.run_id == first.settings.run_id
     assert second.settings.attempts == 6
 
@@ -620,11 +622,11 @@ class Renamed(Settings, service="stt-worker"):
 def test_the_old_and_the_new_name_of_a_setting_are_one_key(
     pushes: list[Assignment], loudness: int, refusals: list[tuple[int, str]]
 ) -> None:
-    snapshot = build_snapshot(Renamed, read_local_values(Renamed), pushes)
-    assert (snapshot.settings.loudness, refused(snapshot), snapshot.unknown) == (loudness, refusals, ())
+    resolution = resolve(Renamed, read_local_values(Renamed), pushes)
+    assert (resolution.settings.loudness, refused(resolution), resolution.unknown) == (loudness, refusals, ())
 
 
 def test_an_overridden_value_is_reported_with_the_name_that_was_pushed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LOUDNESS", "3")
-    snapshot = build_snapshot(Renamed, read_local_values(Renamed), push(1, {"volume": 5}))
-    assert (snapshot.settings.loudness, snapshot.hidden) == (3, ("loudness", "volume"))
+    resolution = resolve(Renamed, read_local_values(Renamed), push(1, {"volume": 5}))
+    assert (resolution.settings.loudness, resolution.hidden) == (3, ("loudness", "volume"))

@@ -1,4 +1,4 @@
-"""Building a snapshot: valid settings from the local values and as many of the fleet's values as possible.
+"""Resolving valid settings from the local values and as many of the fleet's values as possible.
 
 A push can be valid for one worker and invalid for another, so each worker decides which values it rejects. The result
 depends on the pushes, the class and the environment, but not on arrival order, so identical workers end up with
@@ -36,7 +36,7 @@ from tars_settings.settings.validation.resolver import Purpose, Resolver
 
 
 @dataclass(frozen=True)
-class Snapshot[S: BaseSettings]:
+class Resolution[S: BaseSettings]:
     """A settings object, and the outcome of each pushed value."""
 
     settings: S = field(repr=False)
@@ -64,28 +64,28 @@ class Snapshot[S: BaseSettings]:
         return local_keys(self.settings, provenance.local, provenance.requested) if provenance else []
 
 
-def build_snapshot[S: BaseSettings](
+def resolve[S: BaseSettings](
     model: type[S],
     local: LocalValues,
     assignments: Sequence[Assignment],
-    previous: Snapshot[S] | None = None,
+    previous: Resolution[S] | None = None,
     last_known_good: Callable[[], Sequence[Assignment]] = tuple,
     settings: S | None = None,
     carry_over_from: S | None = None,
     purpose: Purpose = Purpose.APPLY,
-) -> Snapshot[S]:
+) -> Resolution[S]:
     """Return valid settings with as many of the fleet's values as possible.
 
     Args:
         model: The settings class.
         local: The result of `read_local_values`.
         assignments: All assignments for this worker, in the order that `merge` expects.
-        previous: The snapshot to replace, which may have different local values. None at startup.
+        previous: The resolution to replace, which may have different local values. None at startup.
         last_known_good: Returns the assignments that were saved on this host. Called only if they are needed.
-        settings: An object to initialise. Values that are carried over may be in another one: use the snapshot's.
+        settings: An object to initialise. Values that are carried over may be in another one: use the resolution's.
             By default, a new object with read-only fields is created.
-        carry_over_from: The object whose generated values are kept if there is no *previous* snapshot.
-        purpose: What the snapshot is for.
+        carry_over_from: The object whose generated values are kept if there is no *previous* resolution.
+        purpose: What the resolution is for.
 
     Raises:
         ValidationError: the local values are invalid or incomplete. Raised only if they are new.
@@ -102,16 +102,16 @@ def build_snapshot[S: BaseSettings](
     named = use_field_names(model, assignments)
     first = resolver.attempt(named)
     if first.error is None:
-        snapshot = _to_snapshot(first, resolver.finish(first), received=named)
+        resolution = _to_resolution(first, resolver.finish(first), received=named)
     else:
-        snapshot = _build_partial(first, named, previous, last_known_good, resolver)
-    return _for_status(snapshot, PushedNames(assignments, named))
+        resolution = _build_partial(first, named, previous, last_known_good, resolver)
+    return _for_status(resolution, PushedNames(assignments, named))
 
 
 def reject_changes[S: BaseSettings](
-    previous: Snapshot[S], assignments: Sequence[Assignment], message: str
-) -> Snapshot[S]:
-    """Return the previous snapshot, with a rejection of every push that it does not reflect."""
+    previous: Resolution[S], assignments: Sequence[Assignment], message: str
+) -> Resolution[S]:
+    """Return the previous resolution, with a rejection of every push that it does not reflect."""
     known = {(assignment.push, assignment.is_ended) for assignment in previous.received or previous.assignments}
     rejected = []
     for assignment in assignments:
@@ -125,41 +125,41 @@ def reject_changes[S: BaseSettings](
 
 def select[S: BaseSettings](
     model: type[S], resolver: Resolver[S], assignments: Sequence[Assignment]
-) -> tuple[Snapshot[S], Attempt[S]]:
-    """Return the snapshot that a new worker would build, and the attempt that it comes from.
+) -> tuple[Resolution[S], Attempt[S]]:
+    """Return the resolution that a new worker would build, and the attempt that it comes from.
 
-    If the attempt has an error, the snapshot's settings object is not valid.
+    If the attempt has an error, the resolution's settings object is not valid.
     """
     assignments = resolve_shared_names(model, assignments)
     named = use_field_names(model, assignments)
     selection = Selection(resolver, named, (), resolver.attempt(named))
     chosen, excluded = selection.choose()
-    snapshot = _to_snapshot(chosen, chosen.settings, selection.rejections(excluded))
-    return _for_status(snapshot, PushedNames(assignments, named)), chosen
+    resolution = _to_resolution(chosen, chosen.settings, selection.rejections(excluded))
+    return _for_status(resolution, PushedNames(assignments, named)), chosen
 
 
-def _for_status[S: BaseSettings](snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
-    """Return the snapshot with shadowed values added, and with keys spelled as they were pushed."""
+def _for_status[S: BaseSettings](resolution: Resolution[S], names: PushedNames) -> Resolution[S]:
+    """Return the resolution with shadowed values added, and with keys spelled as they were pushed."""
     refused = []
-    for refusal in snapshot.refused:
+    for refusal in resolution.refused:
         key = names.key(refusal.scope, refusal.epoch, refusal.key)
         refused.append(Refusal(refusal.scope, refusal.epoch, key, refusal.message))
     shadowed = []
-    for value, by in shadowed_values(snapshot.assignments):
+    for value, by in shadowed_values(resolution.assignments):
         key = names.key(value.scope, value.epoch, value.key)
         shadowed.append(Shadow(value.scope, key, by.scope, by.epoch))
-    hidden = names.with_aliases(snapshot.hidden)
-    return replace(snapshot, refused=tuple(refused), hidden=hidden, shadowed=tuple(shadowed))
+    hidden = names.with_aliases(resolution.hidden)
+    return replace(resolution, refused=tuple(refused), hidden=hidden, shadowed=tuple(shadowed))
 
 
 def _build_partial[S: BaseSettings](
     first: Attempt[S],
     assignments: Sequence[Assignment],
-    previous: Snapshot[S] | None,
+    previous: Resolution[S] | None,
     last_known_good: Callable[[], Sequence[Assignment]],
     resolver: Resolver[S],
-) -> Snapshot[S]:
-    """Return a snapshot with a subset of the assignments, after the *first* attempt with all of them has failed."""
+) -> Resolution[S]:
+    """Return a resolution with a subset of the assignments, after the *first* attempt with all of them has failed."""
     model = type(first.settings)
     if resolver.has_new_local_values:
         first.raise_local_errors(without_fleet=resolver.attempt(()))
@@ -181,7 +181,7 @@ def _build_partial[S: BaseSettings](
         if chosen.error is None:
             settings = resolver.finish(chosen)
             refused = selection.rejections(excluded)
-            return _to_snapshot(chosen, settings, refused, received=assignments, excluded=excluded)
+            return _to_resolution(chosen, settings, refused, received=assignments, excluded=excluded)
 
     # The replay has found no valid subset of the pushed values, so fall back to the last values that were valid.
     if previous is None:
@@ -194,26 +194,26 @@ def _build_partial[S: BaseSettings](
 
 def _build_fallback[S: BaseSettings](
     first: Attempt[S], saved: Sequence[Assignment], resolver: Resolver[S]
-) -> Snapshot[S]:
-    """Return a snapshot of the *saved* assignments, or else of the local values alone, or raise the *first* error."""
+) -> Resolution[S]:
+    """Return a resolution of the *saved* assignments, or else of the local values alone, or raise the *first* error."""
     for fallback in (saved, ()):
         current = resolver.attempt(fallback)
         if current.error is None:
             fallback_ids = set(map(assignment_id, fallback))
             rejected = first.reject_all(without_ids(first.assignments, fallback_ids))
-            return _to_snapshot(current, resolver.finish(current), rejected.values())
+            return _to_resolution(current, resolver.finish(current), rejected.values())
     raise first.masked_error()
 
 
-def _to_snapshot[S: BaseSettings](
+def _to_resolution[S: BaseSettings](
     attempt: Attempt[S],
     settings: S,
     refused: Iterable[Refusal] = (),
     received: Sequence[Assignment] = (),
     excluded: Excluded = NOTHING,
-) -> Snapshot[S]:
+) -> Resolution[S]:
     dropped = attempt.dropped_keys() if attempt.error is None else []
-    return Snapshot(
+    return Resolution(
         settings,
         assignments=attempt.assignments,
         refused=_unique(refused),
