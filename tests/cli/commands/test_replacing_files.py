@@ -42,6 +42,12 @@ def journals(broker: Mosquitto, scope: str) -> dict[str, bytes]:
     return broker.retained(f"system/config/{scope}/+")
 
 
+def lose_manifests(broker: Mosquitto) -> None:
+    """Leave the file as the only evidence of a loss, as on a broker that only workers of 0.21.0 have restored."""
+    wait_until(lambda: broker.retained("system/config/_all/_manifest/+"))
+    broker.forget(*broker.retained("system/config/_all/_manifest/+"))
+
+
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(1, 4))])
 def test_an_export_fails_exactly_if_the_broker_is_behind_the_file(
     ann: Person, new_host: NewHost, broker: Mosquitto, tmp_path: Path, seed: int
@@ -57,6 +63,7 @@ def test_an_export_fails_exactly_if_the_broker_is_behind_the_file(
             keys = keys - {key} if is_unset else keys | {key}
             messages.append(journals(broker, scope))
 
+    lose_manifests(broker)
     in_file = dict.fromkeys(versions, 0)
     outcomes = set()
     for _ in range(12):
@@ -83,6 +90,7 @@ def test_the_import_that_a_refused_export_names_lets_it_through(
     ann.type("export", file)
     file.write_bytes(file.read_bytes().replace(b"\n", b"\r\n").decode().encode("utf-8-sig"))  # As Notepad saves it.
     broker.forget(*journals(broker, "app"))
+    lose_manifests(broker)
     follow_hint(new_host(), refuse(new_host(), "export", file))
     assert new_host().read("export", file)["services"] == ["app"]
 
@@ -189,6 +197,7 @@ def test_a_save_keeps_the_values_of_a_service_that_the_broker_has_lost(
             ann.type("list", "--save", file)
     wait_until(lambda: "offline" in ann.run("status").stdout)
     broker.forget(*broker.retained("system/config/tts-worker/#"))
+    lose_manifests(broker)
     assert "values of tts-worker that" in refuse(new_host(), "list --save", file)
     # Ann's host has the values, but no schema says that they are not secret.
     assert "needs --reveal" in refuse(ann, "list --save", file)

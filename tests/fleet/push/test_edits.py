@@ -36,6 +36,16 @@ def test_only_removing_a_default_entry_pushes_the_whole_dict(fleet: InMemoryFlee
     assert edit(fleet, "api", {"a": 1, "b": 2, "c": 3}) == ({"limits": {"a": 1, "b": 2, "c": 3}}, [])
 
 
+def test_an_edit_moves_entries_or_is_refused(fleet: InMemoryFleet) -> None:
+    values, _ = edit(fleet, "api", {"b": 2, "a": 1})
+    assert list(values["limits"]) == ["b", "a"]
+    with pytest.raises(PushError, match="would not move its entries"):
+        edit(fleet, "api", {"b": 3, "a": 1})
+    fleet.push("_all", {"limits.a": 1})
+    with pytest.raises(PushError, match="would not move its entries"):
+        edit(fleet, "api", {"b": 2, "a": 1})
+
+
 def test_an_inherited_entry_is_neither_copied_nor_removed(fleet: InMemoryFleet) -> None:
     fleet.push("_all", {"limits.c": 3})
     assert edit(fleet, "api", {"a": 1, "b": 2, "c": 3}) == ({}, [])

@@ -16,6 +16,7 @@ from tests.ui.actions import control, push
 
 class AppSettings(Settings, service="app"):
     batch: int = 8
+    words: list[str] = []
     weights: list[float] = []
     tokens: list[SecretStr] = []
     acl: dict[str, list[str]] = {}
@@ -43,6 +44,27 @@ def test_a_line_is_one_item_and_a_group_can_pin_a_value(site: Site, tab: Page) -
     assert [token.get_secret_value() for token in live.current.tokens] == ["a,b", "c"]
     fleet.push("app", {"batch": 9})
     assert live.current.batch == 8
+
+
+def test_a_line_can_follow_an_only_item_with_a_comma(site: Site, tab: Page) -> None:
+    fleet, live = site
+    fleet.push("app@east", {"words": ["a,b"]})
+    expect(control(tab, "words")).to_have_value("a,b")
+    control(tab, "words").press("End")
+    control(tab, "words").press_sequentially("\nc")
+    push(tab)
+    wait_until(lambda: live.current.words != ["a,b"])
+    assert live.current.words == ["a,b", "c"]
+
+
+def test_an_open_confirmation_does_not_hide_the_result_of_a_push(site: Site, tab: Page) -> None:
+    fleet, _ = site
+    fleet.push("app@east", {"batch": 9}, for_s=3600)
+    control(tab, "Stop batch of app@east").click()
+    expect(tab.get_by_role("button", name="Cancel", exact=True)).to_be_visible()
+    control(tab, "words").press_sequentially("a")
+    push(tab)
+    expect(tab.get_by_role("button", name="Close", exact=True)).to_be_visible()
 
 
 def test_an_edit_that_cannot_be_merged_cannot_be_kept(site: Site, tab: Page) -> None:
