@@ -75,10 +75,21 @@ def test_a_revocation_warns_that_its_list_is_incomplete_and_blames_no_worker(
     attic = join("attic", TtsSettings)
     add("ben").type("push", "tts-worker", "voice=evil")
     ann.type("status")
-    output = shell.type("keys", "revoke", "ben", "--since", date.today() - timedelta(days=1))
+    output = shell.type("keys", "revoke", "ben")
     wait_until(lambda: attic.current.voice == "amy")
     assert "ben may have pushed more values than those listed" in output
     assert "attic" not in output
+
+
+def test_a_revocation_with_a_date_is_refused_only_if_it_cannot_keep_the_values(
+    ann: Person, shell: Person, add: Add
+) -> None:
+    add("ben")
+    add("cy", "stt-worker")
+    since = ("--since", date.today() - timedelta(days=1))
+    assert "omit the date" in shell.type("keys", "revoke", "ben", *since, exit_code=3)
+    shell.type("keys", "revoke", "cy", *since)
+    assert list_grants(ann).keys() == {"operator", "ben"}
 
 
 def test_a_push_to_all_warns_that_other_services_are_not_checked(ann: Person, shell: Person, join: Join) -> None:
