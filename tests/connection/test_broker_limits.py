@@ -158,7 +158,13 @@ def test_an_operator_finds_values_although_the_broker_hides_stored_messages_from
     for host in ("old", "new"):
         with fleet.operator(host) as operator:
             operator.push("stt-worker@berlin", {"text": host}, force=True)
+    manifests = "system/config/_all/_manifest/+"
+    wait_until(lambda: fleet.broker.retained(manifests))
     with limit(fleet.broker.port, hides_retained=True) as port, fleet.operator("third", port) as operator:
+        assert operator.services() == ["stt-worker"], "a manifest names it"
+
+    fleet.broker.forget(*fleet.broker.retained(manifests))
+    with limit(fleet.broker.port, hides_retained=True) as port, fleet.operator("fourth", port) as operator:
         assert operator.services() == [], "nothing names them"
         state = describe_page(operator, "stt-worker@berlin")
         assert [(setting.info.key, setting.value) for setting in state.settings] == [("text", MASK)]

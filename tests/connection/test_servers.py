@@ -275,7 +275,7 @@ def test_fetch_with_a_cache_waits_anew_for_each_server(
         return False
 
     monkeypatch.setattr(fetch_module, "time", clock)
-    client = SimpleNamespace(signal=SimpleNamespace(wait=wait_in_vain), transport=transport)
+    client = SimpleNamespace(notifier=SimpleNamespace(wait=wait_in_vain), transport=transport)
     assert not fetch_module._wait_per_server(client, lambda: False, 1, end_s)
     assert clock.monotonic() == expected_s
 
