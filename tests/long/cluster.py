@@ -6,6 +6,7 @@ It prints the times that the page states.
 import itertools
 import json
 import os
+import re
 import socket
 import subprocess
 import time
@@ -198,12 +199,17 @@ def restart_without_data(trial: SpreadTrial, redis: Redis) -> None:
     redis.start()
     start_nodes(trial.cluster.nodes)
     wait_until(lambda: len(read_status(trial)) == WORKERS)  # A worker is unknown until it has reconnected.
-    trial.wait_until_settled()
 
 
 def test_workers_restore_only_their_own_settings_to_an_empty_redis(trial: SpreadTrial, redis: Redis) -> None:
     assert idle_marks(trial)
     restart_without_data(trial, redis)
+
+    def read_gaps() -> list[str]:
+        result = trial.operator(f"ci-{token_hex(4)}").run("status", "--json")
+        return re.findall(r"the broker lacks what \S+ has pushed to ([^,]+),", result.stdout)
+
+    wait_until(lambda: set(read_gaps()) == {IDLE_SERVICE})
     assert trial.operator("new").read("get", f"{SERVICE}@pi-0", "mark_0") == 1
     assert idle_marks(trial) == []
 
@@ -215,6 +221,7 @@ def test_watch_restores_all_settings_to_an_empty_redis(trial: SpreadTrial, redis
             wait_until(lambda: has_cached(monitor, IDLE_SERVICE))
             restart_without_data(trial, redis)
             wait_until(lambda: idle_marks(trial))
+            trial.wait_until_settled()
             trial.assert_nothing_is_lost()
         finally:
             watch.kill()

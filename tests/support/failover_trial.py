@@ -22,7 +22,7 @@ from unittest.mock import patch
 
 from pydantic import create_model
 
-from tars_settings import Settings, fetch
+from tars_settings import BrokerError, Settings, fetch
 from tests.simulator.fleet import DAY_S
 from tests.support.clusters import Cluster
 from tests.support.command_line import Person
@@ -202,13 +202,17 @@ class Trial:
         return None if settings is None else _marks({setting["key"]: setting["value"] for setting in settings})
 
     def _fetch(self, name: str, first: int) -> set[str] | None:
-        """Return the marks that `fetch` returns on a new host in a worker's groups, or None if it logs a warning."""
+        """Return the marks that `fetch` returns on a new host in a worker's groups, or None if it fails or warns."""
         variables = self._worker_variables(name, f"script-{next(self._hosts)}")
         variables["TARS_SETTINGS_BROKER"] = self.cluster.url_from(first)
         logger, warnings = logging.getLogger("tars_settings"), BufferingHandler(capacity=1000)
         warnings.setLevel(logging.WARNING)
         with patch.dict(os.environ, variables), patch.object(logger, "handlers", [*logger.handlers, warnings]):
-            settings = fetch(RobotSettings)
+            try:
+                settings = fetch(RobotSettings)
+            except BrokerError:
+                self.exit_codes["fetch", UNAVAILABLE] += 1
+                return None
         self.exit_codes["fetch", UNAVAILABLE if warnings.buffer else 0] += 1
         return None if warnings.buffer else _marks(settings.model_dump())
 
