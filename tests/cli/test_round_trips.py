@@ -183,7 +183,7 @@ class MonitorSettings(Settings, service="monitor", env_prefix="MONITOR_"):
     checks: list[str] = ["postgres", "redis"]
     driver: str = "postgres"
     ports: dict[str, str] = {"5432": "postgres"}
-    logins: dict[str, SecretStr] = {}
+    logins: dict[str, SecretStr] = Field({}, json_schema_extra={"secret": True})
 
 
 @pytest.mark.in_memory

@@ -349,7 +349,8 @@ def test_doctor_finds_a_missing_journal_on_a_server_that_passes_the_probe(
     before = broker.retained()
     push(ann, "silence_s=3", "stt-worker@kitchen")
     nodes[index].missed = broker.retained().keys() - before.keys()
-    (problem,) = diagnose(ben)
+    # On the server that Ben uses, the manifest shows the gap too.
+    (problem,) = (problem for problem in diagnose(ben) if "the broker lacks what" not in problem)
     assert f":{nodes[index].port} lacks the latest pushes to stt-worker@kitchen." in problem
 
 

@@ -13,7 +13,7 @@ def test_back_leads_to_the_place_in_a_long_list(page: Page) -> None:
     expect(place).to_be_visible()
     page.evaluate("scrollTo(0, 150)")
     page.wait_for_function("() => history.state?.distance === 150")  # The CSP forbids polling a bare expression.
-    page.get_by_role("link", name="tts-worker").click()
+    page.get_by_role("link", name="tts-worker").dispatch_event("click")  # Playwright may scroll before a real click.
     expect(page.get_by_role("heading", level=1)).to_have_text("tts-worker")
     page.wait_for_function("() => scrollY === 0")
     page.go_back()
