@@ -1,6 +1,7 @@
 """The places that a new delta states, so that it moves no entry of a dict (PROTOCOL rule W12)."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property
 
 from msgspec.structs import replace
 
@@ -29,10 +30,8 @@ class EntryPlaces:
         names: Mapping[str, str] | None = None,
         is_field: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        # An entry has its place from the first of these states that contains it. Permanent values come before temporary
-        # ones, or an entry would lose its place by being changed while a temporary push hides it.
-        self._states = [_find_permanent_slots(restored), _find_permanent_slots(current), _find_visible_slots(current)]
-        self._without_unsets = find_slots(it for it in effective(current) if not it.is_unset)
+        self._current = current
+        self._restored = restored
         self._next_epoch = 1 + max((assignment.epoch for assignment in current), default=0)
         self._names = names or {}
         self._is_field = is_field
@@ -64,6 +63,18 @@ class EntryPlaces:
         if any(place.is_added_again for place in added.values()):
             return kept | added
         return kept
+
+    @cached_property
+    def _states(self) -> list[dict[str, Slot]]:
+        """An entry has its place from the first of these states that contains it. Only a nested key needs them."""
+        # Permanent values come before temporary ones, or an entry would lose its place by being changed while a
+        # temporary push hides it.
+        current = self._current
+        return [_find_permanent_slots(self._restored), _find_permanent_slots(current), _find_visible_slots(current)]
+
+    @cached_property
+    def _without_unsets(self) -> dict[str, Slot]:
+        return find_slots(it for it in effective(self._current) if not it.is_unset)
 
     def _find_slot(self, key: str) -> Slot | None:
         for slots in self._states:

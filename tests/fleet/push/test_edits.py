@@ -2,12 +2,14 @@
 
 import json
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from pydantic import Field
 
 from tars_settings import Fleet, PushError, Settings
 from tars_settings.fleet.push.edits import parse_edits
+from tars_settings.protocol.writing import entry_places
 from tars_settings.testing import InMemoryFleet
 
 
@@ -34,6 +36,15 @@ def test_only_removing_a_default_entry_pushes_the_whole_dict(fleet: InMemoryFlee
     assert edit(fleet, "api", {"b": 2, "c": 4, "d": 5}) == ({"limits": {"b": 2, "c": 4, "d": 5}}, [])
     assert edit(fleet, "api", {"b": 2}) == ({"limits": {"b": 2}}, [])
     assert edit(fleet, "api", {"a": 1, "b": 2, "c": 3}) == ({"limits": {"a": 1, "b": 2, "c": 3}}, [])
+
+
+def test_only_a_push_of_an_entry_looks_for_places(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.join(ApiSettings)
+    with patch.object(entry_places, "find_slots", wraps=entry_places.find_slots) as find_slots:
+        tars_fleet.push("api", {"limits": {"a": 3}})
+        assert not find_slots.called
+        tars_fleet.push("api", {"limits.a": 4})
+        assert find_slots.called
 
 
 def test_an_edit_moves_entries_or_is_refused(fleet: InMemoryFleet) -> None:
