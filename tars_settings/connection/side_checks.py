@@ -4,9 +4,10 @@ Some brokers deny a topic by closing the connection, which must not interrupt th
 """
 
 import re
+import threading
 import time
-from collections.abc import Collection, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Collection, Iterator
+from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
 from secrets import token_hex
@@ -14,6 +15,7 @@ from secrets import token_hex
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import CONNECT_TIMEOUT_S
 from tars_settings.connection.runtime import Runtime
+from tars_settings.connection.servers import has_several_servers, resolve_servers
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.events import Disconnected, Event, Received, Subscribed
@@ -23,22 +25,29 @@ MAX_UPTIME_LAG_S = 13
 """By default, mosquitto renews its uptime every 11 seconds. The rest allows for rounding."""
 
 
-def read_uptime_s(servers: Sequence[BrokerAddress], runtime: Runtime) -> int | None:
-    """Return how long ago the last of these servers started, or None if none tells. Blocks.
+def read_uptime_s(broker: BrokerAddress, runtime: Runtime) -> int | None:
+    """Return how long ago the last of a broker's servers started, or None if the broker does not tell. Blocks.
 
-    The result can be too low by up to `MAX_UPTIME_LAG_S`.
+    The result can be too low by up to `MAX_UPTIME_LAG_S`. It is 0 if no server responds, because the broker may be
+    restarting right now.
     """
-    if len(servers) == 1:
-        return _read_server_uptime_s(runtime, servers[0])
-    with ThreadPoolExecutor() as pool:
-        uptimes_s = pool.map(partial(_read_server_uptime_s, runtime), servers)
+    servers = resolve_servers(broker) if has_several_servers(broker) else [broker]
+    reads = [run_in_background(partial(_read_server_uptime_s, runtime, server)) for server in servers]
+    uptimes_s = []
+    for read in reads:
+        with suppress(BrokerError):
+            uptimes_s.append(read.result())
+    if not uptimes_s:
+        return 0
     return min((uptime_s for uptime_s in uptimes_s if uptime_s is not None), default=None)
 
 
 def _read_server_uptime_s(runtime: Runtime, server: BrokerAddress) -> int | None:
-    with suppress(BrokerError), closing(runtime.transport(server, f"uptime-{token_hex(8)}", None)) as connection:
+    """Return a server's uptime, or None if it has none or denies it. Raises BrokerError if it does not respond."""
+    with closing(runtime.transport(server, f"uptime-{token_hex(8)}", None)) as connection:
         connection.open(CONNECT_TIMEOUT_S)
-        # Subscribe twice, to learn without a timeout that there is no message. It would precede the second response.
+        # Subscribe twice, to learn without a timeout that there is no message. Mosquitto, whose topic this is, sends it
+        # before the second response.
         connection.subscribe([UPTIME_TOPIC])
         connection.subscribe([UPTIME_TOPIC])
         responses = 0
@@ -48,9 +57,23 @@ def _read_server_uptime_s(runtime: Runtime, server: BrokerAddress) -> int | None
                 return int(match[1]) if match else None
             if isinstance(event, Subscribed):
                 responses += 1
-            if responses == 2:
-                break
-    return None
+            if responses == 2 or isinstance(event, Disconnected):
+                return None
+    raise BrokerError(f"{server} is not responding")
+
+
+def run_in_background[T](check: Callable[[], T]) -> Future[T]:
+    """Start a check in a thread that, unlike an executor's, does not delay the exit after Ctrl-C or an error."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(check())
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="tars-settings-check", daemon=True).start()
+    return future
 
 
 def find_writable(server: BrokerAddress, runtime: Runtime, topics: Collection[str], timeout_s: float) -> set[str]:
@@ -79,6 +102,6 @@ def _read_events(connection: Transport, timeout_s: float) -> Iterator[Event]:
     end_s = time.monotonic() + timeout_s
     while (left_s := end_s - time.monotonic()) > 0:
         for event in connection.poll(left_s):
+            yield event
             if isinstance(event, Disconnected):
                 return
-            yield event

@@ -30,6 +30,12 @@ def for_revocation(fleet: Fleet) -> Fleet:
     return fleet
 
 
+def for_roll_call(fleet: Fleet) -> Fleet:
+    """Make an unopened fleet read the broker's uptime while it opens, for an immediate roll call. Return the fleet."""
+    fleet.expects_roll_call = True
+    return fleet
+
+
 def without_callback_wait(fleet: Fleet) -> Fleet:
     """Return a `Fleet` on the same connection whose pushes return once workers have acknowledged them."""
     view = copy(fleet)

@@ -1,6 +1,7 @@
 """Workers that die together with their broker are found, with the manual's ACL. Running workers raise no alarm."""
 
 import json
+import socket
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 from starlette.testclient import TestClient
 
-from tars_settings import Fleet
+from tars_settings import BrokerError, Fleet
 from tars_settings.connection import backoff, side_checks
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
@@ -23,6 +24,7 @@ from tests.cli.conditions.deployment import BROKER, read_acl, read_metrics_grant
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, TtsSettings, Workers, invent_worker, read_status
 from tests.support.runtimes import SetRuntime, SkewedClock
+from tests.support.servers import forward_to_broker, serve
 from tests.support.waiting import wait_until
 from tests.support.worker_mishaps import stop_completely
 
@@ -182,9 +184,40 @@ def test_a_reader_gets_no_warning_about_a_worker_that_connected_right_after_the_
 
 
 def test_the_restart_of_another_server_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    uptimes_s = {"a": 9000, "b": None, "c": 20}
-    monkeypatch.setattr(side_checks, "_read_server_uptime_s", lambda _, server: uptimes_s[server.host])
-    assert side_checks.read_uptime_s(BrokerAddress.parse("mqtt://a,b,c").hosts, Runtime()) == 20
+    uptimes_s = {1: 9000, 2: None, 3: 20}
+    monkeypatch.setattr(side_checks, "_read_server_uptime_s", lambda _, server: uptimes_s[server.port])
+    address = BrokerAddress.parse("mqtt://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3")
+    assert side_checks.read_uptime_s(address, Runtime()) == 20
+
+
+@pytest.mark.parametrize("step", ["open", "subscribe"])
+def test_a_failed_read_of_the_uptime_hides_no_dead_worker_and_accuses_no_running_one(
+    ann: Person, join: Join, broker: Mosquitto, set_runtime: SetRuntime, step: str
+) -> None:
+    def refuse(*_: object) -> None:
+        raise BrokerError("too many connections")
+
+    def connect(server: BrokerAddress, client_id: str, will: Any) -> Connection:
+        connection = Connection(server, client_id, will)
+        if client_id.startswith("uptime"):
+            setattr(connection, step, refuse if step == "open" else lambda _: None)
+        return connection
+
+    cut_power(broker, join("attic"))
+    set_timeouts(set_runtime, broker, 10)
+    join("kitchen")
+    set_runtime(url(broker, "ann"), transport=connect, query_timeout_s=1, preflight_timeout_s=1)
+    assert read_health(ann, exit_code=1) == {ATTIC: False, KITCHEN: True}
+
+
+def test_a_broker_that_hangs_up_on_the_uptime_has_none(broker: Mosquitto) -> None:
+    def hang_up(client: socket.socket) -> None:
+        # Mosquitto disconnects a client that subscribes to an invalid filter.
+        forward_to_broker(client, broker.port, replace=(b"$SYS/broker", b"$SYS/#roker"))
+
+    with serve(hang_up) as port:
+        address = BrokerAddress.parse(f"mqtt://ann:secret@127.0.0.1:{port}")
+        assert side_checks.read_uptime_s(address, Runtime()) is None
 
 
 @pytest.mark.parametrize("empty", [False, True], ids=["data kept", "data lost"])

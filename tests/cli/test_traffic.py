@@ -59,8 +59,8 @@ def measure(ann: Person, broker: Mosquitto, join: Join, monkeypatch: pytest.Monk
     [
         ("get stt-worker silence_s", 4),
         ("get stt-worker vad_threshold", 4),
-        ("status", 7),  # Three are for the broker's uptime.
-        ("status stt-worker", 7),
+        ("status", 4),
+        ("status stt-worker", 4),
         ("push stt-worker silence_s={}", 7),
         ("push stt-worker@berlin silence_s={}", 8),  # The first push to a scope also publishes a manifest.
     ],

@@ -52,6 +52,8 @@ class _Link:
     def __init__(self, client: socket.socket, broker: socket.socket, traffic: Traffic) -> None:
         self._client, self._broker, self._traffic = client, broker, traffic
         self._packets: Queue[tuple[socket.socket, int, bytes]] = Queue()
+        self._round_trips = traffic.round_trips + 1
+        """This link's chain. It follows the responses that were released before the link's own handshake."""
         self._held = b""
         self._has_request = False
         self._is_pinging = False
@@ -63,7 +65,6 @@ class _Link:
         for source in self._client, self._broker:
             source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=self._read, args=(source,), daemon=True).start()
-        self._traffic.round_trips += 1
         while True:
             try:
                 source, header, body = self._packets.get(timeout=QUIET_S)
@@ -103,7 +104,8 @@ class _Link:
             self._is_pinging = self._has_pinged = True
             self._broker.sendall(packet(PINGREQ, b""))
         else:
-            self._traffic.round_trips += self._has_request
+            self._round_trips += self._has_request
+            self._traffic.round_trips = max(self._traffic.round_trips, self._round_trips)
             self._traffic.size += len(self._held)
             self._client.sendall(self._held)
             self._held, self._has_request, self._has_pinged = b"", False, False
