@@ -69,7 +69,8 @@ def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collecti
             found |= _find_under_other_names(view, scope, keys, renames)
         elif workers[0].name in overridden_workers:
             reported |= _find_overrides(view, scope, keys)
-    found |= _find_in_scopes(snapshot, scope, keys, snapshot.scopes_over(scope) - joined_scopes)
+    if without_workers := snapshot.scopes_over(scope) - joined_scopes:
+        found |= _find_in_scopes(snapshot, scope, keys, without_workers)
     return found - reported
 
 
