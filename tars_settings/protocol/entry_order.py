@@ -17,7 +17,7 @@ from tars_settings.protocol.entry_encoding import from_journal_key, to_journal_k
 from tars_settings.protocol.journal import Count
 from tars_settings.protocol.names import is_key, keys_above, names_in
 from tars_settings.protocol.reasons import ABSENT
-from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
+from tars_settings.protocol.signed_lines import parse_json
 
 
 class Place(NamedTuple):
@@ -129,6 +129,3 @@ def sort_entries(value: Any, slots: Mapping[str, Slot]) -> Any:
         return place.epoch, place.key if place.epoch in stated_epochs else ""
 
     return {name: sort_entries(value[name], slots[name].entries) for name in sorted(value, key=position)}
-
-
-prepare_parsing(_Places)

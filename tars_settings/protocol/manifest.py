@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.names import ALL
-from tars_settings.protocol.signed_lines import VERSION, SignedLine, parse_json, prepare_parsing, sign_line
+from tars_settings.protocol.signed_lines import VERSION, SignedLine, parse_json, sign_line
 from tars_settings.protocol.trust import Writer
 
 
@@ -52,6 +52,3 @@ def parse_manifest(line: SignedLine, writer: Writer, fleet_id: str) -> Manifest 
 def sign_manifest(journals: Iterable[str], signer: Signer, fleet_id: str) -> SignedLine:
     """Return a manifest that lists *journals*."""
     return sign_line("manifest", fleet_id, msgspec.json.encode(_Body(tuple(sorted(journals)))), [signer])
-
-
-prepare_parsing(_Body)

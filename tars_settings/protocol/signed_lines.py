@@ -90,15 +90,6 @@ def sign_line(purpose: str, fleet_id: str, body: bytes, signers: Iterable[Signer
     return SignedLine(short_hash(body), body, signatures)
 
 
-def prepare_parsing(*content_types: object) -> None:
-    """Let msgspec analyse types now. Call this while importing the module that parses them.
-
-    Before version 0.23, msgspec crashes the process if a thread uses a struct while another one is analysing it.
-    """
-    for content_type in content_types:
-        msgspec.json.Decoder(content_type)
-
-
 def parse_json[T](data: bytes | Raw, content_type: type[T]) -> T | None:
     """Decode JSON as *content_type*. Return None if it is malformed or does not match the type."""
     try:
@@ -168,6 +159,3 @@ def _parse_line(text: bytes) -> SignedLine | None:
         return None
     envelope, body = parsed
     return SignedLine(short_hash(body), body, envelope.sigs, envelope.v)
-
-
-prepare_parsing(_Envelope)

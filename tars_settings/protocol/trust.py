@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.crypto import key_id
 from tars_settings.protocol.names import is_at_or_above, is_key, is_name, is_scope, service_of
-from tars_settings.protocol.signed_lines import VERSION, SignedLine, encode_over, parse_json, prepare_parsing
+from tars_settings.protocol.signed_lines import VERSION, SignedLine, encode_over, parse_json
 
 PublicKey = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 ALL_GRANTS = "*"
@@ -280,6 +280,3 @@ def _is_well_formed(document: TrustDocument) -> bool:
     ids = {writer.id for writer in document.writers}
     are_unique = len(names) == len(ids) == len(document.writers)
     return are_unique and all(map(is_name, names)) and ids.isdisjoint(document.removed)
-
-
-prepare_parsing(TrustDocument, _RawDocument, _VersionOnly)

@@ -21,7 +21,7 @@ from msgspec import Meta, Struct
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_JOURNAL_BYTES
 from tars_settings.protocol.events import Now, Received
 from tars_settings.protocol.gossip.repair import Schedule
-from tars_settings.protocol.signed_lines import join_lines, parse_json, prepare_parsing
+from tars_settings.protocol.signed_lines import join_lines, parse_json
 from tars_settings.protocol.store import JournalStore
 
 CHANGE_DELAY_S = 20.0
@@ -221,6 +221,3 @@ class Rebroadcasts:
         state.lacks_room = len(payload) > state.max_bytes or len(content) > MAX_CONTENT_BYTES
         state.sent_bytes = math.inf if state.lacks_room else len(payload)
         return store.payload(topic) if state.lacks_room else payload
-
-
-prepare_parsing(Stamp)
