@@ -1,6 +1,7 @@
 """The callbacks of `Live.on_change`.
 
 - `callback`: the thread that calls one, and the problems that it reports.
+- `watched_keys`: which values a key of `on_change` or `watch` names.
 - `state`: what it has done in this process, which a fork replaces.
 - `async_calls`: running a coroutine on the application's event loop.
 - `early_reads`: what the application may have read before the start, and so which change a callback has missed.

@@ -9,6 +9,7 @@ import pytest
 from pydantic import AliasChoices, BaseModel, Field, RootModel, create_model
 
 from tars_settings import Settings
+from tests.support.waiting import wait_until
 
 
 class Room(Enum):
@@ -114,3 +115,63 @@ def test_a_callback_follows_an_entry_that_is_spelt_like_another_members_alias(ta
     live.on_change(calls.put, "link.length")
     tars_fleet.push("wiring", {"link": {"length": "long"}})
     assert calls.get(timeout=30).new.link == {"length": "long"}
+
+
+class Lamps(BaseModel, use_enum_values=True):
+    by_room: dict[Room, int] = {}
+
+
+class House(Base):
+    flags: dict[bool, int] = {}
+    weights: dict[float, int] = {}
+    pins: dict[int, int] = {}
+    rooms: dict[Room, int] = {}
+    lamps: Lamps = Lamps()
+    extra: Any = None
+    levels: RootModel[dict[str, int]] = {}
+    queue_region: str = Field("eu", validation_alias=AliasChoices("queue_region", "region"))
+    store_region: str = Field("eu", validation_alias=AliasChoices("store_region", "region"))
+
+
+@pytest.mark.parametrize(
+    ("key", "other", "own"),
+    [
+        ("flags.true", {"flags.false": 1}, {"flags.true": 1}),
+        ("weights.2", {"weights.3": 1}, {"weights.2": 1}),
+        ("weights.0%2E50", {"weights.3": 1}, {"weights.0%2E5": 1}),
+        ("rooms.KITCHEN", {"rooms.hall": 1}, {"rooms.kitchen": 1}),
+        ("lamps.by_room.KITCHEN", {"lamps.by_room.hall": 1}, {"lamps.by_room.kitchen": 1}),
+        ("extra.hosts.0", {"extra.port": 1}, {"extra.hosts": ["a"]}),
+        ("levels.root", {"pins.1": 1}, {"levels.web": 1}),
+        ("region", {"pins.1": 1}, {"queue_region": "us"}),
+        ("region", {"pins.1": 1}, {"store_region": "us"}),
+    ],
+    ids=str,
+)
+def test_a_callback_follows_any_key_that_it_accepts(tars_fleet, key, other, own):
+    live, calls = tars_fleet.join(House), []
+    live.on_change(calls.append, key)
+    for values in other, own:
+        before = live.current
+        assert tars_fleet.push("wiring", values, force=True).is_ok
+        assert live.current != before
+    wait_until(lambda: calls, timeout_s=10)
+    assert [change.new for change in calls] == [live.current]
+
+
+def test_an_entry_that_is_named_root_is_followed_by_itself(tars_fleet):
+    tars_fleet.push("wiring", {"levels.root": 1})
+    live, calls = tars_fleet.join(House), SimpleQueue()
+    live.on_change(calls.put, "levels.root")
+    tars_fleet.push("wiring", {"levels.web": 2})
+    tars_fleet.push("wiring", {"levels.root": 3})
+    assert calls.get(timeout=30).new.levels.root == {"root": 3, "web": 2}
+
+
+@pytest.mark.parametrize("key", ["flags.maybe", "pins.lamp", "rooms.kichen"])
+def test_an_entry_that_its_dict_cannot_have_is_refused(tars_fleet, key):
+    live = tars_fleet.join(House)
+    with pytest.raises(KeyError, match="name an entry that the dict can have, or the dict itself"):
+        live.on_change(print, key)
+    with pytest.raises(KeyError):
+        live.watch(key)
