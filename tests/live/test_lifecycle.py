@@ -32,11 +32,6 @@ def live():
         yield live
 
 
-def is_running(live):
-    with override(Api, rate=-1):
-        return getattr(live.current, "rate", None) == -1
-
-
 def count_callback_threads():
     return sum(thread.name == "tars-settings-callback" for thread in threading.enumerate())
 
@@ -150,14 +145,14 @@ def test_a_block_whose_start_has_failed_is_not_open(live, monkeypatch):
         with pytest.raises(ValueError, match="rate"), live:
             pass
     with live:
-        assert is_running(live)
-    assert not is_running(live)
+        assert live.is_running
+    assert not live.is_running
 
 
 def test_an_exit_stack_can_close_a_handle_that_it_has_not_entered(live):
     with ExitStack() as stack:
         stack.push(live.start())
-    assert not is_running(live)
+    assert not live.is_running
 
 
 def test_a_cancelled_inner_block_leaves_the_outer_one_in_charge(live):
@@ -167,10 +162,10 @@ def test_a_cancelled_inner_block_leaves_the_outer_one_in_charge(live):
             await asyncio.sleep(0)
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
-            assert is_running(live)
+            assert live.is_running
 
     asyncio.run(main())
-    assert not is_running(live)
+    assert not live.is_running
 
 
 def test_a_watch_ends_with_its_run(live):
@@ -251,7 +246,7 @@ def test_a_handle_that_a_test_has_moved_into_its_fleet_runs_on_without_the_pushe
             live.close()
             live.start()
             assert fleet.push("api", {"rate": 5}, force=True).applied
-        assert (live.current.rate, settings.rate, is_running(live)) == (1, 1, True)
+        assert (live.current.rate, settings.rate, live.is_running) == (1, 1, True)
 
 
 def test_an_unknown_key_is_refused_before_the_start(live):
@@ -289,7 +284,7 @@ def test_blocks_in_several_threads_keep_each_other_running(tars_fleet, live):
 
     with ThreadPoolExecutor(4) as pool:
         assert all(pool.map(work, range(40)))
-    assert not is_running(live)
+    assert not live.is_running
 
 
 @pytest.mark.parametrize("text", ["{{ settings.rate }}", "{% if settings.rate %}on{% endif %}"])

@@ -98,7 +98,15 @@ class App(Settings, service="app"):
 settings = fetch(App)
 audio = settings.audio
 get_settings = cache(lambda: fetch(App))
+get_live = cache(lambda: join(App))
 seen = []
+
+@pytest.mark.parametrize("value", [2, 3])
+def test_a_handle_that_outlives_the_test(tars_fleet, value):
+    with pytest.raises(AttributeError, match="not loaded yet"):
+        get_live().current.rate
+    get_live().start()
+    tars_fleet.push("app", {"rate": value})
 
 @pytest.mark.parametrize("value", [2, 3])
 def test_a_push(tars_fleet, value):
@@ -125,4 +133,4 @@ def test_afterwards():
 
 def test_tests_are_isolated_and_async_ones_really_run(tmp_path):
     (tmp_path / "test_isolated.py").write_text(ISOLATED_TESTS)
-    assert "5 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider")
+    assert "7 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider")

@@ -48,7 +48,7 @@ class BeforeStart[S: Settings](NamedTuple):
     """What the application had before a start replaced it."""
 
     current: S | NotReady
-    """The handle's `current`, which is a `NotReady` unless an earlier run has loaded settings."""
+    """The last settings of the handle's earlier runs, or a `NotReady` if none has loaded any."""
     provenance: Provenance | None
     """That of the joined object. None for a joined class, and for an object that has skipped validation."""
 
