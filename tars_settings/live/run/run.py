@@ -230,17 +230,20 @@ class Run[S: Settings]:
         binding = self.binding
         problem = None
         with binding.lock:
-            if binding.is_closed or binding.resolution is None:
+            old = binding.resolution
+            if binding.is_closed or old is None:
                 return
             try:
                 # Leave a new push to the worker's thread, or it would not wait for the callbacks that it triggers.
-                binding.reload(binding.values if self.worker else read_values(binding, None, binding.resolution))
+                binding.reload(binding.values if self.worker else read_values(binding, None, old))
             except Exception as error:  # The application's validators can raise any type of exception.
                 problem = (
                     f"keeping the previous values, because the new ones are invalid: {_format_on_one_line(error)}. "
                     "Correct them, and reload or restart the worker"
                 )
                 _log.warning("local settings of %s: %s", binding.model.__name__, problem)
+            if self.worker and binding.resolution:
+                self.worker.classes.triggered_calls.add_reload(binding, old, binding.resolution)
             binding.set_problem("local settings", problem)
 
 
