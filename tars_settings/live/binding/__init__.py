@@ -4,7 +4,6 @@
 - `in_place`: writing the new values into the object that was passed to `join`.
 - `reload_sources`: reading the environment and files again at `join` and `reload`.
 - `other_objects`: the application's objects that keep old values, because they were not joined.
-- `overwritten`: the pushed values that the class's own code discards.
 - `restart`: which changed settings need a restart.
 - `change_log`: logging the start, and what has changed.
 """
