@@ -373,3 +373,77 @@ def test_a_validator_chooses_again_unless_the_default_was_given_the_field(tars_f
         pushed[name] = value
         for live in lives:
             assert live.current.mqtt.model_dump() == model(**arguments | pushed).model_dump()
+
+
+Versioned = Annotated[str, AfterValidator(lambda url: f"{url}/v1")]
+
+
+class Endpoints(BaseModel):
+    urls: dict[str, Versioned]
+
+
+class RegionalEndpoints(BaseModel):
+    urls: dict[str, dict[int, Versioned]]
+
+
+class WholeEndpoints(BaseModel):
+    urls: Annotated[dict[str, str], AfterValidator(lambda urls: {name: f"{url}/v1" for name, url in urls.items()})]
+
+
+class EndpointsWithValidator(BaseModel):
+    urls: dict[str, str]
+
+    @model_validator(mode="before")
+    @classmethod
+    def _add_version(cls, values):
+        if not isinstance(values, dict):
+            return values
+        return {"urls": {name: f"{url}/v1" for name, url in values["urls"].items()}}
+
+
+class RelativeEndpoints(BaseModel):
+    urls: Annotated[dict[str, str], AfterValidator(lambda urls: urls | {"health": f"{urls['eu']}/health"})]
+
+
+class EndpointModels(BaseModel):
+    urls: dict[str, Url]
+
+
+@pydantic.dataclasses.dataclass
+class EndpointRecord:
+    urls: dict[str, Versioned]
+
+
+@pytest.mark.parametrize(
+    ("model", "given", "pushed", "merged"),
+    [
+        (Endpoints, {"eu": "a"}, {"value.urls.us": "b"}, {"eu": "a", "us": "b"}),
+        (Endpoints, {"eu": "a", "us": "b"}, {"value.urls.us": "b/v1"}, {"eu": "a", "us": "b/v1"}),
+        (Endpoints, {"eu": "a"}, {"value.urls": {"us": "b"}}, {"us": "b"}),
+        (RegionalEndpoints, {"eu": {1: "a", 2: "b"}}, {"value.urls.eu.2": "b/v1"}, {"eu": {1: "a", 2: "b/v1"}}),
+        (WholeEndpoints, {"eu": "a"}, {"value.urls.us": "b"}, {"eu": "a", "us": "b"}),
+        (EndpointsWithValidator, {"eu": "a"}, {"value.urls.us": "b"}, {"eu": "a", "us": "b"}),
+        (RelativeEndpoints, {"eu": "a"}, {"value.urls.eu": "b"}, {"eu": "b"}),
+        (EndpointModels, {"eu": {"path": "a"}}, {"value.urls.us.port": 1}, {"eu": {"path": "a"}, "us": {"port": 1}}),
+        (EndpointRecord, {"eu": "a"}, {"value.urls.us": "b"}, {"eu": "a", "us": "b"}),
+    ],
+)
+def test_the_other_entries_of_a_nested_dict_are_converted_once(fleet, model, given, pushed, merged) -> None:
+    assert push(fleet, model, model(urls=given), pushed) == model(urls=merged)
+
+
+@dataclass
+class Box[T]:
+    content: T
+    spare: T | None = None
+
+
+def test_a_generic_dataclass_keeps_its_other_fields_and_its_own_type_argument(fleet) -> None:
+    class AppSettings(Settings, service="app", str_to_lower=True):
+        url: Box[Versioned] = Box("a")
+        pause: Box[Milliseconds] | None = Box(1)
+
+    before = AppSettings()
+    fleet.push("app", {"url.spare": "B", "pause.spare": "2"})
+    after = AppSettings()
+    assert (after.url, after.pause) == (Box(before.url.content, "b/v1"), Box(before.pause.content, 2000))
