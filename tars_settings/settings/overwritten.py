@@ -4,7 +4,8 @@ A value is discarded if the class's code changes it, and the result is what the 
 only converts the value, as by capping it, the result still depends on the push.
 
 A required setting has no value without the push, and a nested model may not exist without it. There, the code is given
-a placeholder instead of the pushed value. Code that converts the value fails on the placeholder, or has another result.
+a placeholder instead of the pushed value, and discards the value if the result is the same. Only fields that the code
+can replace outright are tried, so that a class that converts its values does no more work at a push.
 """
 
 import os
@@ -32,7 +33,6 @@ from tars_settings.settings.state.object_tree import (
     is_immutable,
     is_owner,
     leaves,
-    set_child,
     value_at,
 )
 from tars_settings.settings.validation.attempt import Attempt, run_attempt
@@ -101,40 +101,40 @@ def _find_discarded(settings: Settings, changed: Sequence[AttributePath]) -> lis
     if without.missing and optional:
         # Put the required settings back, so that the rest can be judged.
         without = _build_without(settings, optional)
-    discarded, without_default = [], []
-    for path in changed:
-        if (
-            without.error
-            or required.overlaps(join_names(path))
-            or value_at(without.settings, _field_of(settings, path)) is MISSING
-        ):
-            without_default.append(path)
-        elif _is_same_at(path, settings, without.settings):
-            discarded.append(path)
-    return discarded + _find_ignored(settings, without_default, is_root=True)
+    if without.error:
+        optional = []
+    discarded = [path for path in optional if _is_same_at(path, settings, without.settings)]
+    others = [path for path in set(changed).difference(optional) if _may_replace(settings, path[0])]
+    return discarded + _find_ignored(settings, others, is_root=True)
 
 
 def _iter_nested_changes(value: Any, pushed: Mapping[str, Any], path: AttributePath) -> Iterator[_NestedChange]:
-    """Yield the changes that the nested objects in a *value* may have made to what was *pushed* to them."""
-    class_: type = type(value)
-    if path and is_owner(value) and routines_of(class_, is_nested=True):
-        paths = []
-        for inner_path, leaf in leaves(dict(pushed)).items():
-            if _may_write(class_, inner_path) and not _is_as_pushed(value_at(value, inner_path), leaf):
-                paths.append(inner_path)
-        if paths:
-            yield _NestedChange(value, path, paths)
-    parts = {name: part for name, part in pushed.items() if isinstance(part, dict)}
+    """Yield the changes that the objects inside a *value* may have made to what was *pushed* to them."""
+    parts = {name: part for name, part in pushed.items() if type(part) is dict}
     contents = with_pushed_names(value) if parts else None
     for name, part in parts.items():
-        yield from _iter_nested_changes(value_at(contents, (name,)), part, (*path, name))
+        child, child_path = value_at(contents, (name,)), (*path, name)
+        if is_owner(child) and (paths := _find_replaced_paths(child, part)):
+            yield _NestedChange(child, child_path, paths)
+        yield from _iter_nested_changes(child, part, child_path)
 
 
-def _may_write(owner: type, path: AttributePath) -> bool:
-    """Return whether a nested class has code, other than field validators, that can replace the value at a path."""
-    for routine in routines_for(owner, path[0], is_nested=True):
-        is_stored = any(store.name == path[0] for store in routine.stores)
-        if routine.field is None and (is_stored or len(path) > 1 or routine.is_opaque or routine.supplies_input):
+def _find_replaced_paths(owner: Any, pushed: dict[str, Any]) -> list[AttributePath]:
+    """Return the paths at which a nested object lacks a pushed value that its own code may have replaced."""
+    class_: type = type(owner)
+    if not routines_of(class_, is_nested=True):
+        return []
+    suspects = leaves({name: part for name, part in pushed.items() if _may_replace(owner, name)})
+    return [path for path, leaf in suspects.items() if not _is_as_pushed(value_at(owner, path), leaf)]
+
+
+def _may_replace(owner: Any, name: str) -> bool:
+    """Return whether an object's class assigns a field without reading it, or can flip it. No conversion does that."""
+    class_: type = type(owner)
+    for routine in routines_for(class_, name, is_nested=not isinstance(owner, Settings)):
+        if routine.field is None and type(value_at(owner, (name,))) is bool:
+            return True
+        if any(store.name == name and store.reads is not None and name not in store.reads for store in routine.stores):
             return True
     return False
 
@@ -151,42 +151,26 @@ _adapter_for: Callable[[type], TypeAdapter[Any]] = lru_cache(maxsize=64)(TypeAda
 
 
 def _find_ignored(owner: Any, paths: Sequence[AttributePath], *, is_root: bool) -> list[AttributePath]:
-    """Return the paths at which an object's own code gives the same value if it gets a placeholder there."""
-    fields = {path: _field_of(owner, path) for path in paths if not _is_consumed(owner, path)}
-    ignored = {field for field in set(fields.values()) if _ignores_placeholder(owner, field, is_root=is_root)}
-    return [path for path, field in fields.items() if field in ignored]
+    """Return the paths in whose fields an object's own code puts the same value if it gets a placeholder."""
+    paths = [path for path in paths if not _is_consumed(owner, path)]
+    names = {path[0] for path in paths}
+    ignored = {name for name in names if _ignores_placeholder(owner, name, is_root=is_root)}
+    return [path for path in paths if path[0] in ignored]
 
 
-def _field_of(owner: Any, path: AttributePath) -> AttributePath:
-    """Return a path up to its first dict. Trying each entry by itself would take one validation per entry."""
-    depth = 1
-    while depth < len(path) and is_owner(value_at(owner, path[:depth])):
-        depth += 1
-    return path[:depth]
-
-
-def _ignores_placeholder(owner: Any, path: AttributePath, *, is_root: bool) -> bool:
-    held = value_at(owner, path)
-    if held is MISSING:
-        return False
+def _ignores_placeholder(owner: Any, name: str, *, is_root: bool) -> bool:
     try:
-        trial = detached(owner)
-        parent = value_at(trial, path[:-1])
-        if parent is value_at(owner, path[:-1]):  # It cannot be copied, and the application must not see a placeholder.
-            return False
-        set_child(parent, path[-1], _PLACEHOLDER)
         if is_root:
             provenance = owner.__provenance__
-            kept = {path[0]: value_at(trial, path[:1])}
-            attempt = run_attempt(type(owner), None, provenance.local, provenance.assignments, kept)
+            attempt = run_attempt(type(owner), None, provenance.local, provenance.assignments, {name: _PLACEHOLDER})
             result = None if attempt.error else attempt.settings
         else:
-            result = run_own_code(trial)
+            result = run_own_code(owner, {name: _PLACEHOLDER})
     except Exception, SystemExit:  # The application's validators can raise anything.
         return False
     # The code may only have moved the value, as from a deprecated field to its successor.
     is_moved = any(leaf is _PLACEHOLDER for leaf in leaves(result).values())
-    return not is_moved and not differs_publicly(held, value_at(result, path))
+    return not is_moved and not differs_publicly(value_at(owner, (name,)), value_at(result, (name,)))
 
 
 def _find_changed_paths(settings: Settings) -> list[AttributePath]:

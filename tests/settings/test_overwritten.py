@@ -159,16 +159,15 @@ def test_a_required_setting_that_is_discarded_is_reported_beside_one_that_is_con
         port: int
         url: str
         workers: int
-        replica: Db
 
         def model_post_init(self, context):
-            self.port, self.replica.port = 8000, 1
+            self.port = 8000
             self.url, self.workers = f"{self.url}/v1", min(self.workers, 8)
 
-    tars_fleet.push("app", {"port": 9000, "url": "a", "workers": 9, "replica": {"host": "b", "port": 2}})
+    tars_fleet.push("app", {"port": 9000, "url": "a", "workers": 9})
     live = tars_fleet.join(App)
     assert (live.current.port, live.current.url, live.current.workers) == (8000, "a/v1", 8)
-    assert (live.current.replica, live.status.hidden) == (Db(host="b", port=1), ("port", "replica.port"))
+    assert live.status.hidden == ("port",)
     assert tars_fleet.push("app", {"port": 9001}).summary.startswith("0 of 1 worker applied it")
 
 
@@ -177,13 +176,6 @@ class PortInValidator(Db):
     def fix(self):
         self.port = 1
         return self
-
-
-class PortInBeforeValidator(Db):
-    @model_validator(mode="before")
-    @classmethod
-    def fix(cls, values):
-        return values | {"port": 1} if isinstance(values, dict) else values
 
 
 class PortInPostInit(Db):
@@ -207,7 +199,7 @@ class PortInDataclass:
         self.port = 1
 
 
-@pytest.mark.parametrize("model", [PortInValidator, PortInBeforeValidator, PortInPostInit, PortInInit, PortInDataclass])
+@pytest.mark.parametrize("model", [PortInValidator, PortInPostInit, PortInInit, PortInDataclass])
 @pytest.mark.parametrize("key", ["main", "optional", "by_name.eu"])
 def test_a_value_that_a_nested_model_discards_is_not_reported_as_applied(tars_fleet, model, key):
     class App(Base):
@@ -223,19 +215,37 @@ def test_a_value_that_a_nested_model_discards_is_not_reported_as_applied(tars_fl
     assert not tars_fleet.push("app", {f"{key}.port": 1}).notes
 
 
-def test_a_value_that_a_nested_model_discards_further_down_is_reported(tars_fleet):
-    class Cluster(BaseModel):
-        db: Db = Db()
+class DebugAfter(BaseModel):
+    stage: str = "test"
+    debug: bool = False
 
-        def model_post_init(self, context):
-            self.db.port = 1
+    @model_validator(mode="after")
+    def fix(self):
+        if self.stage == "production" and self.debug:
+            self.debug = False
+        return self
 
+
+class DebugBefore(BaseModel):
+    stage: str = "test"
+    debug: bool = False
+
+    @model_validator(mode="before")
+    @classmethod
+    def fix(cls, values):
+        return values | {"debug": False} if values.get("stage") == "production" else values
+
+
+@pytest.mark.parametrize("model", [DebugAfter, DebugBefore])
+def test_a_switch_that_a_nested_model_turns_back_is_reported(tars_fleet, model):
     class App(Base):
-        cluster: Cluster = Cluster()
+        web: model | None = None
 
     live = tars_fleet.join(App)
-    tars_fleet.push("app", {"cluster.db": {"host": "new", "port": 2}})
-    assert (live.current.cluster.db, live.status.hidden) == (Db(host="new", port=1), ("cluster.db.port",))
+    tars_fleet.push("app", {"web.debug": True})
+    assert (live.current.web.debug, live.status.hidden) == (True, ())
+    tars_fleet.push("app", {"web.stage": "production"})
+    assert (live.current.web.debug, live.status.hidden) == (False, ("web.debug",))
 
 
 @pytest.mark.parametrize(
@@ -288,20 +298,20 @@ def test_a_value_that_a_nested_model_converts_is_applied_and_validated_last(tars
     assert {Path(folder).name for folder in folders} <= {"files", "data"}
 
 
-def test_a_push_that_a_nested_model_leaves_alone_is_not_validated_again(tars_fleet):
+def test_a_value_that_a_nested_model_converts_is_not_validated_again(tars_fleet):
     built = []
 
     class Server(BaseModel):
         timeout: timedelta = timedelta(seconds=1)
-        level: str = "INFO"
+        url: str = ""
 
         def model_post_init(self, context):
-            self.level = self.level.upper()
+            self.url = f"http://{self.url}"
             built.append(self.timeout)
 
     class App(Base):
         server: Server | None = None
 
     tars_fleet.join(App)
-    tars_fleet.push("app", {"server": {"timeout": 30, "level": "debug"}}, force=True)
+    tars_fleet.push("app", {"server": {"timeout": 30, "url": "a"}}, force=True)
     assert built == [timedelta(seconds=30)]
