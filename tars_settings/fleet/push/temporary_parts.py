@@ -100,7 +100,7 @@ class _Layers:
 
     def describe_hidden_value(self, key: str) -> str:
         """Return the masked permanent value of this scope that its temporary value hides, or an empty string."""
-        own = [it for it in self._applying if it.scope == self._scope]
+        own = effective(it for it in self._applying if it.scope == self._scope)
         beneath = look_up(merge(it for it in own if not it.for_s), key)
         if beneath is UNSET or not any(it.for_s and overlap(it.key, key) for it in own):
             return ""

@@ -57,3 +57,14 @@ def test_an_unset_names_the_value_beneath_a_temporary_one(tars_fleet: InMemoryFl
     warnings = " ".join(tars_fleet.push("app", unset=["batch", "password"]).warnings)
     assert "beneath it, 16." in warnings
     assert "hunter2" not in warnings
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["expired", "replaced"])
+def test_an_unset_says_nothing_of_a_temporary_value_that_has_ended(tars_fleet: InMemoryFleet, is_replaced) -> None:
+    tars_fleet.push("app", {"batch": 16})
+    tars_fleet.push("app", {"batch": 32}, for_s=600)
+    if is_replaced:
+        tars_fleet.push("app", {"batch": 20})
+    else:
+        tars_fleet.advance(601)
+    assert not tars_fleet.push("app", unset=["batch"]).cautions
