@@ -1,13 +1,15 @@
-"""The refusal of a key change that could lose values, or cut workers off from pushes.
+"""The refusal of a key change or a backup that could lose values, or cut workers off from pushes.
 
 Withdrawing a writer's grants keeps only the values that this host has read, and finishing a rotation of the fleet key
 leaves behind the workers that lack the new key. Worker reports are unsigned, so a revocation never depends on them.
 """
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.observer.observer import MAX_NAMES
+from tars_settings.fleet.snapshot.health import GRACE_PERIOD_S
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import format_forget_command
 from tars_settings.protocol.names import ALL, service_of
@@ -22,6 +24,48 @@ class WorkersAtRiskError(PushError):
     def __init__(self, message: str, hint: str = "", workers: Sequence[str] = ()) -> None:
         super().__init__(message, hint, separator=". ")
         self.workers = workers
+
+
+class OutdatedJournal(NamedTuple):
+    """A journal of which a worker may hold a later version than this host has read."""
+
+    worker: str
+    scope: str
+    writer_id: str
+
+
+def find_outdated_journals(snapshot: FleetSnapshot) -> list[OutdatedJournal]:
+    """Return the journals that a worker's status omits although they are older, while it lists an unknown one.
+
+    An ID does not tell which version is the later one. But a worker that is merely behind has sent its status before
+    the push, or acknowledges the push within the grace period. A worker's own offline status lists no journals.
+    """
+    store, now_s = snapshot.pushes.store, snapshot.pushes.now()
+    known = set(store.journal_ids(store.scopes))
+    outdated = []
+    for worker in snapshot.workers():
+        status = worker.status
+        # Times prove nothing if the worker's clock is ahead, or if a later key change has re-signed old pushes.
+        if known.issuperset(status.journals) or status.at > now_s or status.trust < store.trust.version:
+            continue
+        pushed_before = min(status.at, now_s - GRACE_PERIOD_S)
+        for scope in worker.scopes:
+            for journal in store.journals(scope):
+                if journal.is_used and journal.id not in status.journals and journal.changed_at < pushed_before:
+                    outdated.append(OutdatedJournal(worker.name, scope, journal.writer_id))
+    return outdated
+
+
+def describe_outdated_journals(outdated: Sequence[OutdatedJournal]) -> list[str]:
+    """Return one sentence about all these journals, with the ways out, or nothing if there are none."""
+    if not outdated:
+        return []
+    workers, scopes = sorted({it.worker for it in outdated}), sorted({it.scope for it in outdated})
+    return [
+        f"{list_names(workers, MAX_NAMES)} may hold later values of {list_names(scopes, MAX_NAMES)} than the broker. "
+        "To restore them, start those workers with a login that may write, or import a backup. "
+        f"To go on without them, stop those workers and run {_list_forget_commands(workers)}"
+    ]
 
 
 def find_workers_ahead(snapshot: FleetSnapshot) -> list[str]:
@@ -69,6 +113,10 @@ def require_all_pushes(
         steps.append(
             "Try again once the running workers have republished their values. If that does not help, "
             f"`tars-settings keys revoke {writer_name}` removes the key and its values"
+        )
+    if ahead:
+        steps.append(
+            f"To keep only the values that the broker has, stop the workers and run {_list_forget_commands(ahead)}"
         )
     raise WorkersAtRiskError(
         f"{list_names(workers, MAX_NAMES)} may hold values of {writer_name} that the broker has not delivered",
