@@ -190,3 +190,16 @@ def test_a_misspelled_service_does_not_overwrite_the_file(ann: Person, tmp_path:
     file.write_text("app: {retries: 9}")
     assert "Did you mean app?" in ann.type("list", "appp", "--save", file, exit_code=1)
     assert file.read_text() == "app: {retries: 9}"
+
+
+@pytest.mark.parametrize("suffix", ["yaml", "toml", "json", "env"])
+def test_entries_are_saved_in_the_order_of_their_dict(
+    ann: Person, tars_fleet: InMemoryFleet, tmp_path: Path, suffix: str
+) -> None:
+    live = tars_fleet.join(AppSettings, instance="kitchen")
+    for key, value in [("table.zulu", 1), ("yes", "x"), ("table.alpha", 2), ("retries", 4), ("table.zulu", 3)]:
+        tars_fleet.push("app", {key: value})
+    file = tmp_path / f"saved.{suffix}"
+    ann.type("list", "app", "--save", file)
+    assert re.findall("zulu|alpha", file.read_text()) == list(live.current.table) == ["zulu", "alpha"]
+    assert re.findall("retries|zulu|yes", file.read_text().lower()) == ["retries", "zulu", "yes"]
