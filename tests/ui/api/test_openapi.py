@@ -26,3 +26,9 @@ def test_an_error_of_a_push_does_not_promise_that_nothing_has_changed() -> None:
     """If the link stalls once the push has passed it, the server answers 503 while workers run the new values."""
     error = describe_routes()["paths"]["/api/push"]["post"]["responses"]["default"]
     assert "After status 503, a push may still be in effect" in error["description"]
+
+
+def test_the_places_of_entries_are_internal() -> None:
+    schemas = describe_routes()["components"]["schemas"]
+    assert "places" not in schemas["Assignment"]["properties"]
+    assert "Place" not in schemas
