@@ -6,7 +6,7 @@ import pytest
 from tars_settings import Settings, fetch, join
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.crypto import Cipher
-from tars_settings.protocol.gossip import bridge_rebroadcast
+from tars_settings.protocol.gossip import bridge_rebroadcast, repair
 from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.protocol.trust import TrustDocument
 from tests.support.brokers import Mosquitto
@@ -114,7 +114,24 @@ def test_a_read_only_login_reports_that_it_cannot_restore_a_lost_journal(fleet, 
     restrict(fleet.broker, READ_ONLY)
     with fleet.operator("guest") as guest:
         fleet.broker.forget(journal)
-        wait_until(lambda: is_denial_reported(guest.problems, journal))
+        wait_until(lambda: any("this login may not restore" in problem for problem in guest.problems))
+        assert not is_denial_reported(guest.problems, journal)
+        restrict(fleet.broker, "topic readwrite #")
+        wait_until(lambda: fleet.broker.retained(journal) and not guest.problems)
+
+
+@pytest.mark.usefixtures("short_waits")
+def test_a_read_only_login_is_not_told_to_write_or_to_look_for_an_attacker(fleet, journal, caplog, monkeypatch):
+    monkeypatch.setattr(repair, "REPAIRS_BEFORE_BACKOFF", 1)
+    restrict(fleet.broker, READ_ONLY)
+    with fleet.operator("guest"):
+        pass
+    fleet.broker.restart(empty=True)
+    with short_silence(), fleet.operator("guest") as guest:
+        wait_for_denial(guest, TOPICS.trust, journal)
+        assert any("this login may not restore" in problem for problem in guest.problems)
+    assert "may still lack some" in caplog.text
+    assert "write" not in caplog.text
 
 
 def test_a_worker_that_could_not_restore_a_topic_is_reported_before_it_is_lost(fleet, journal, early_rebroadcasts):
