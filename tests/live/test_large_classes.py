@@ -1,9 +1,10 @@
-"""A worker logs it if operators cannot read its whole class."""
+"""What operators see of a class that exceeds a limit."""
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
 
 from tars_settings import Settings
+from tests.support.command_line import Person
 
 
 class Audio(BaseModel):
@@ -26,11 +27,34 @@ def test_too_many_settings_are_logged_once_and_raise_no_alarm(tars_fleet, monkey
     assert not live.status.problems
 
 
-def test_a_schema_that_is_too_large_to_decompress_is_logged(tars_fleet, caplog):
-    class Wordy(Settings, service="app"):
-        prompt: str = "word " * 200_000
+class Plain(Settings, service="app"):
+    pin: str = ""
 
-    tars_fleet.join(Wordy)
-    assert not tars_fleet.snapshot("app").schema("app").properties
-    assert caplog.text.count("operators cannot see the settings of Wordy") == 1
-    assert "the limit is 1000000" in caplog.text
+
+def declare_wordy(words):
+    class Wordy(Settings, service="app"):
+        prompt: str = "word " * words
+        pin: SecretStr = SecretStr("")
+
+    return Wordy
+
+
+@pytest.mark.parametrize("words", [[200_000], [120_000, 130_000]], ids=["one class", "two classes together"])
+@pytest.mark.parametrize("scope", ["app", "app@plain"])
+def test_a_secret_stays_masked_if_its_schemas_exceed_a_megabyte(tars_fleet, tmp_path, words, scope):
+    class Long(Plain):
+        prompt: str = "word " * words[0]
+
+    tars_fleet.join(Plain, instance="plain")
+    tars_fleet.push("app", {"pin": "sesame"})
+    if len(words) > 1:
+        tars_fleet.join(Long, instance="long")
+    live = tars_fleet.join(declare_wordy(words[-1]), instance="wordy")
+    assert live.current.pin.get_secret_value() == "sesame"
+    assert "sesame" not in Person("ann", tmp_path).type("list", scope, "pin")
+
+
+def test_a_schema_that_is_too_large_to_decompress_is_published_without_its_defaults(tars_fleet):
+    live = tars_fleet.join(declare_wordy(200_000))
+    assert list(tars_fleet.snapshot("app").schema("app").properties) == ["prompt", "pin"]
+    assert not live.status.problems
