@@ -52,13 +52,13 @@ def sealed_size(content: bytes) -> int:
     return NONCE_BYTES + len(zlib.compress(content)) + TAG_BYTES
 
 
-def decrypt(keys: Sequence[bytes], topic: str, payload: bytes) -> bytes | None:
+def decrypt(keys: Sequence[bytes], topic: str, payload: bytes, max_bytes: int = MAX_CONTENT_BYTES) -> bytes | None:
     """Return a payload's plaintext, or None if no key decrypts it or it exceeds the size limit (M1)."""
     for key in keys:
         try:
             compressed = _open(payload[NONCE_BYTES:], topic.encode(), payload[:NONCE_BYTES], key)
             decompressor = zlib.decompressobj()
-            content = decompressor.decompress(compressed, MAX_CONTENT_BYTES)
+            content = decompressor.decompress(compressed, max_bytes)
         # A payload that is too short to hold a nonce and a tag raises ValueError instead of CryptoError.
         except CryptoError, ValueError, zlib.error:
             continue

@@ -237,9 +237,7 @@ def test_a_full_disk_keeps_the_saved_settings(directory: Path, store: LastKnownG
     assert len(list(directory.iterdir())) == 1
 
 
-def test_settings_that_cannot_be_saved_raise_a_storage_error(tmp_path: Path, store: LastKnownGood) -> None:
-    with pytest.raises(StorageError, match="exceed the size limit"):
-        store.save("stt", bytes(1_000_001))
+def test_settings_that_cannot_be_saved_raise_a_storage_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="cannot be used"):
         LastKnownGood(tmp_path / "file", [KEY]).save("stt", SETTINGS)
@@ -263,7 +261,7 @@ def test_several_processes_can_write_at_once(directory: Path) -> None:
 
 
 def test_content_may_have_exactly_the_maximum_size(store: LastKnownGood, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(last_known_good, "MAX_CONTENT_BYTES", 4)
+    monkeypatch.setattr(last_known_good, "MAX_SAVED_BYTES", 4)
     store.save("stt", b"1234")
     with pytest.raises(StorageError, match="5 bytes exceed the size limit"):
         store.save("stt", b"12345")
