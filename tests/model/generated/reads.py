@@ -45,7 +45,7 @@ def _check_setting(machine, operator, scope, row, line):
             assert holds(state, key, stated) or held is UNSET, problem
             assert output.exit_code == 5, f"{problem}, and get exits with 0"
             assert "default entries" in line, f"{problem}, and list has no mark: {line}"
-        elif not (_is_true(stated, held, key, state.types) or _is_default_of_optional_secret(row)):
+        elif not _is_true(stated, held, key, state.types):
             assert stated is None or is_empty, problem
             if "is empty" in output.stderr:
                 assert not held, f"{problem}, and get calls it empty"
@@ -53,11 +53,6 @@ def _check_setting(machine, operator, scope, row, line):
                 continue
             assert output.exit_code == 5, f"{problem}, and get exits with 0"
             assert "computed" in line or MASK in line, f"{problem}, and list has no mark: {line}"
-
-
-def _is_default_of_optional_secret(row):
-    """It is shown as null, whatever it is."""
-    return row["secret"] and row["nullable"] and not row["set_by"]
 
 
 def _is_true(stated, held, key, types):
