@@ -8,6 +8,8 @@ from tests.model.reference import UNSET, look_up, overlaps
 MASK = "**********"
 UNKNOWN = 5
 """The exit code of `get` if it cannot tell the value."""
+CAUSES = ("is not published", "may not be in use", "Only some fields")
+"""The warnings that go with that exit code."""
 
 
 def check_reads(machine, operator, scope, field):
@@ -23,8 +25,10 @@ def _check_setting(machine, operator, scope, row, line):
     key = to_key(row["key"])
     command = f"get {scope} {row['key']}"
     output = operator.run(*command.split(), "--reveal", "--json")
-    expected_code = UNKNOWN if "is not published" in output.stderr else 0
-    assert output.exit_code == expected_code, f"{command} exits with {output.exit_code}: {output.stderr}"
+    expected_codes = {UNKNOWN} if any(cause in output.stderr for cause in CAUSES) else {0}
+    if "is not in use as pushed" in output.stderr:
+        expected_codes.add(UNKNOWN)  # It fails only if that is true of all workers.
+    assert output.exit_code in expected_codes, f"{command} exits with {output.exit_code}: {output.stderr}"
     stated = json.loads(output.stdout)
     is_empty = "is empty" in output.stderr and not stated  # `list` has no value for `default_factory=list`.
     assert stated == row["value"] or is_empty, f"{command} prints {stated}, and list has {row['value']}"
