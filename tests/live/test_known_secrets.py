@@ -1,6 +1,6 @@
 """A worker masks the secrets of all joined classes in its log and status, also if a text has only a part of one."""
 
-from urllib.parse import quote, quote_plus
+from urllib.parse import quote, quote_plus, urlsplit
 
 import pytest
 from pydantic import BaseModel, PostgresDsn, SecretStr, field_validator
@@ -90,3 +90,20 @@ def test_a_subject_shows_no_token_of_a_webhook(live):
     live.set_problem(WEBHOOK, "is down")
     wait_until(lambda: live.status.problems)
     assert live.status.problems == (f"https://hooks.chat.invalid/services/{MASK}: is down",)
+
+
+def test_a_rejection_shows_no_password_of_the_rejected_url(tars_fleet, caplog):
+    class Shop(Settings, service="shop"):
+        url: str = ""
+
+        @field_validator("url")
+        @classmethod
+        def log_in(cls, url):
+            if url:
+                raise ValueError(f"cannot log in with {urlsplit(url).password}")
+            return url
+
+    live = tars_fleet.join(Shop)
+    tars_fleet.push("shop", {"url": "redis://ann:wrong-word@db"}, force=True)
+    assert [refusal.message for refusal in live.status.refused] == [f"cannot log in with {MASK}"]
+    assert "wrong-word" not in caplog.text
