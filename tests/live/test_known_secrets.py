@@ -1,11 +1,12 @@
 """A worker masks the secrets of all joined classes in its log and status, also if a text has only a part of one."""
 
+from contextlib import nullcontext
 from urllib.parse import quote, quote_plus, urlsplit
 
 import pytest
 from pydantic import BaseModel, PostgresDsn, SecretStr, field_validator
 
-from tars_settings import Settings
+from tars_settings import PushError, Settings
 from tars_settings.mask import MASK
 from tests.support.waiting import wait_until
 
@@ -107,3 +108,32 @@ def test_a_rejection_shows_no_password_of_the_rejected_url(tars_fleet, caplog):
     tars_fleet.push("shop", {"url": "redis://ann:wrong-word@db"}, force=True)
     assert [refusal.message for refusal in live.status.refused] == [f"cannot log in with {MASK}"]
     assert "wrong-word" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    "values",
+    [{"pin": "bad-word"}, {"api_key": "bad-word"}, {"pins": {"ann": "bad-word"}}, {"url": "redis://ann:bad-word@db"}],
+    ids=["declared", "named", "entry", "URL"],
+)
+@pytest.mark.parametrize("is_forced", [True, False])
+def test_a_problem_shows_no_rejected_secret(tars_fleet, values, is_forced):
+    class Shop(Settings, service="shop"):
+        pin: SecretStr = SecretStr("")
+        api_key: str = ""
+        pins: dict[str, SecretStr] = {}
+        url: str = ""
+
+        @field_validator("*")
+        @classmethod
+        def log_in(cls, value):
+            if value:
+                raise ValueError("cannot log in")
+            return value
+
+    live = tars_fleet.join(Shop)
+    with nullcontext() if is_forced else pytest.raises(PushError, match="cannot log in"):
+        tars_fleet.push("shop", values, force=is_forced)
+    assert not any(vars(live.current)[key] for key in values)
+    live.set_problem("login", "refused bad-word")
+    wait_until(lambda: live.status.problems)
+    assert live.status.problems == (f"login: refused {MASK}",)
