@@ -137,3 +137,12 @@ def test_a_problem_shows_no_rejected_secret(tars_fleet, values, is_forced):
     live.set_problem("login", "refused bad-word")
     wait_until(lambda: live.status.problems)
     assert live.status.problems == (f"login: refused {MASK}",)
+
+
+def test_a_subject_shows_no_secret_and_still_clears_its_problem(live):
+    subject = f"account {live.current.pin.get_secret_value()}"
+    live.set_problem(subject, "is locked")
+    live.set_problem("queue:high@host", "is full")
+    assert live.status.problems == (f"account {MASK}: is locked", "queue:high@host: is full")
+    live.set_problem(subject, None)
+    assert live.status.problems == ("queue:high@host: is full",)

@@ -103,7 +103,7 @@ class Run[S: Settings]:
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Implement `Live.set_problem`."""
-        if self.binding.set_problem(subject, text) and self.worker:
+        if self.binding.set_problem(subject, text, masks_subject=True) and self.worker:
             self.worker.client.wake(PROBLEM_REPORT_DELAY_S)
 
     def connect_tracker(self, tracker: Tracker) -> None:
