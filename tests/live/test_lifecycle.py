@@ -14,7 +14,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 from pydantic import field_validator
 
-from tars_settings import Settings, fetch, join
+from tars_settings import Fleet, Settings, fetch, join
 from tars_settings.integrations.asgi import SettingsMiddleware
 from tars_settings.testing import InMemoryFleet, override
 from tests.support.waiting import wait_until
@@ -293,3 +293,34 @@ def test_a_template_raises_before_the_start(live, text):
         Engine().from_string(text).render(Context({"settings": live.current}))
     with pytest.raises(RuntimeError, match="not loaded yet"):
         jinja2.Template(text).render(settings=live.current)
+
+
+@pytest.mark.parametrize("joins", ["class", "object", "object with a new handle"])
+def test_a_slow_validator_of_a_closed_run_does_not_overwrite_a_later_push(tars_fleet, joins):
+    checking, may_finish = Queue(), threading.Event()
+
+    class Slow(Api):
+        @field_validator("rate")
+        @classmethod
+        def check(cls, rate):
+            if rate == 2 and checking.empty():
+                checking.put(threading.current_thread())
+                may_finish.wait()
+            return rate
+
+    settings = Slow if joins == "class" else Slow()
+    with ExitStack() as stack:
+        stack.callback(may_finish.set)
+        live = join(settings).start()
+        assert live.wait_until_ready(30)
+        with Fleet() as fleet:
+            fleet.push("api", {"rate": 2}, force=True, timeout_s=0)
+            wait_until(checking.qsize)
+            live.close()
+            live = stack.enter_context(join(settings) if joins == "object with a new handle" else live)
+            fleet.push("api", {"rate": 3}, force=True, timeout_s=0)
+        wait_until(lambda: live.current.rate == 3)
+        may_finish.set()
+        checking.queue[0].join()
+        assert live.current.rate == 3
+        assert joins == "class" or settings.rate == 3

@@ -64,6 +64,7 @@ def update_instance[S: Settings](
     *,
     previous: Resolution[S] | None,
     last_known_good: Callable[[], Sequence[Assignment]],
+    is_outdated: Callable[[], bool] = lambda: False,
 ) -> tuple[Resolution[S], LocalValues, str | None]:
     """Build the next resolution and apply it to the application's instance. If this raises, nothing has changed.
 
@@ -73,6 +74,7 @@ def update_instance[S: Settings](
         assignments: The fleet's values.
         previous: The resolution to replace. None at startup.
         last_known_good: Returns the assignments that were saved on this host. Called only if they are needed.
+        is_outdated: Called after the validation. If it returns True, the instance stays as it is.
 
     Returns:
         The resolution, the local values that it was built from, and the problem to report if values that the
@@ -96,8 +98,9 @@ def update_instance[S: Settings](
         local = replace(local, assigned={})
         resolution = resolve(model, local, assignments, previous, last_known_good, carry_over_from=before.settings)
 
-    replaced = local.assigned.keys() - resolution.settings.__provenance__.pinned
-    _apply_changes(instance, seen, before.settings, resolution.settings, replaced)
+    if not is_outdated():
+        replaced = local.assigned.keys() - resolution.settings.__provenance__.pinned
+        _apply_changes(instance, seen, before.settings, resolution.settings, replaced)
     return resolution, local, problem
 
 
