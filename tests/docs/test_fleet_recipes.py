@@ -107,7 +107,7 @@ def test_a_rollout_reaches_a_tenth_of_the_hosts_at_a_time(broker: Mosquitto, tmp
             seen.add(tuple(live.current.vad_threshold for live in handles))
 
         for live in handles:
-            live.on_change(record_values)
+            live.on_change(record_values, "vad_threshold")
         ann.type(*shlex.split(command.text.removeprefix("tars-settings ")), "--bake", "2s")
         wait_until(lambda: (0.6, 0.6, 0.6) in seen)
         assert seen == {(0.6, 0.5, 0.5), (0.6, 0.6, 0.5), (0.6, 0.6, 0.6)}

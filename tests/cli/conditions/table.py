@@ -141,10 +141,8 @@ ROWS = [
     Row(
         "push _all language=la",  # The worker of tts rejects it.
         NEEDS_WRITER_KEY
-        | {
-            Condition.CI: Refusal(1, "ci may not set language in _all"),
-            Condition.SERVICE_KEY: Refusal(1, "workers of other services are not checked"),
-        },
+        | {Condition.CI: Refusal(1, "ci may not set language in _all")}
+        | dict.fromkeys(WITH_SERVICE_KEY, Refusal(1, "workers of other services are not checked")),
         exit_code=1,
     ),
     Row("unset stt-worker rate", NEEDS_WRITER_KEY, changes=DEFAULT_RATE),
@@ -202,7 +200,11 @@ ROWS = [
         run=runners.after_losing_a_worker,
         operators={name: grants for name, grants in OPERATORS.items() if name != "ci"},
     ),
-    Row("keys revoke ben --since 2999-01-01", exit_code=1),
+    Row(
+        "keys revoke ben --since 2999-01-01",
+        dict.fromkeys(WITH_SERVICE_KEY, Refusal(3, "keeping the earlier values of ben needs the fleet-wide key")),
+        exit_code=1,
+    ),
     Row(
         "keys revoke ben",
         NEEDS_ROOT_KEY
