@@ -4,6 +4,7 @@ from unittest.mock import Mock, call
 
 from tars_settings.connection import handler as module
 from tars_settings.connection.handler import ClientHandler, Subscriptions
+from tars_settings.connection.transport import Denial
 from tars_settings.protocol.events import Publish, Subscribed
 
 
@@ -46,7 +47,7 @@ def test_a_denied_topic_is_a_problem_until_a_later_subscription_succeeds(monkeyp
 
 
 def test_messages_keep_their_order_and_flags_and_a_denied_one_is_a_problem():
-    session = Subscriptions(connection := Mock(denied={"b": "quota"}))
+    session = Subscriptions(connection := Mock(denied={"b": Denial("quota", is_limit=True)}))
     session.publish([Publish("b", b"1"), Publish("a", b"2", retain=False)])
     assert connection.publish.mock_calls == [
         call("b", b"1", retain=True, expiry_s=0),

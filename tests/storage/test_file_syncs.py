@@ -60,5 +60,6 @@ def test_a_push_to_ten_processes_on_a_host_takes_seven_syncs(
         patch.setattr(last_known_good, "LOCK_TIMEOUT_S", 30)  # A busy machine can hold the lock for longer.
         workers = [start_worker(RobotSettings, TARS_SETTINGS_GROUPS="berlin") for _ in range(PROCESSES)]
     wait_until(lambda: len(operator.workers("robot")) == PROCESSES)
+    push(9)  # The operator's manifest follows the first push, and is saved at the latest with the second.
     first, second, third = push(1), push(2), push(3)
     assert (second - first, third - second) == (7, 7)

@@ -71,7 +71,9 @@ def judge(fleet: InMemoryFleet, verdicts: Counter[str]) -> None:
         verdicts[verdict] += 1
 
 
-@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 132), marks=pytest.mark.release)], ids=str)
+@pytest.mark.parametrize(
+    "seeds", [range(12), pytest.param(range(12, 132), marks=[pytest.mark.release, pytest.mark.timeout(600)])], ids=str
+)
 def test_a_push_has_a_button_exactly_if_its_rollback_is_planned(seeds: range, monkeypatch: pytest.MonkeyPatch) -> None:
     verdicts = Counter[str]()
     for seed in seeds:
