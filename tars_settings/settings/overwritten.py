@@ -3,9 +3,10 @@
 A value is discarded if the class's code changes it, and the result is what the class has without the push. If the code
 only converts the value, as by capping it, the result still depends on the push.
 
-A required setting has no value without the push, and a nested model may not exist without it. There, the code is given
-a placeholder instead of the pushed value, and discards the value if the result is the same. Only fields that the code
-can replace outright are tried, so that a class that converts its values does no more work at a push.
+That comparison shows nothing if the default itself is pushed, the setting is required, or a nested model may not exist
+without the push. There, the code is given a placeholder instead of the pushed value, and discards the value if the
+result is the same. Only fields that the code can replace outright are tried, so that a class that converts its values
+does no more work at a push.
 """
 
 import os
@@ -17,7 +18,7 @@ from typing import Any, NamedTuple
 
 from pydantic import SecretBytes, SecretStr, TypeAdapter, ValidationError
 
-from tars_settings.protocol.merge import merge, whole_keys_of
+from tars_settings.protocol.merge import Assignment, merge, whole_keys_of
 from tars_settings.protocol.names import KeySet, join_names, names_in, top_level_field
 from tars_settings.settings.fields import fields_of, key_at
 from tars_settings.settings.model import Settings, has_own_init
@@ -101,11 +102,22 @@ def _find_discarded(settings: Settings, changed: Sequence[AttributePath]) -> lis
     if without.missing and optional:
         # Put the required settings back, so that the rest can be judged.
         without = _build_without(settings, optional)
-    if without.error:
-        optional = []
+    optional = [] if without.error else _select_effective(settings, without, optional)
     discarded = [path for path in optional if _is_same_at(path, settings, without.settings)]
     others = [path for path in set(changed).difference(optional) if _may_replace(settings, path[0])]
     return discarded + _find_ignored(settings, others, is_root=True)
+
+
+def _select_effective(
+    settings: Settings, without: Attempt[Settings], paths: Sequence[AttributePath]
+) -> list[AttributePath]:
+    """Return the paths at which a push changes what the class's code gets.
+
+    A push of the default, such as `auto`, gives the same result as no push, even if the code only converts it.
+    """
+    pushed = _validate_fields(settings, settings.__provenance__.assignments)
+    unpushed = _validate_fields(settings, without.assignments)
+    return [path for path in paths if differs_publicly(value_at(pushed, path), value_at(unpushed, path))]
 
 
 def _iter_nested_changes(value: Any, pushed: Mapping[str, Any], path: AttributePath) -> Iterator[_NestedChange]:
@@ -176,7 +188,7 @@ def _ignores_placeholder(owner: Any, name: str, *, is_root: bool) -> bool:
 def _find_changed_paths(settings: Settings) -> list[AttributePath]:
     """Return the paths of the pushed values that are no longer what the validation of their fields has made them."""
     provenance = settings.__provenance__
-    fields = _validate_fields(settings)
+    fields = _validate_fields(settings, provenance.assignments)
     reported = _reported_paths(provenance)
     changed = []
     for path in leaves(dict(provenance.requested)):
@@ -203,10 +215,9 @@ def _is_consumed(owner: Any, path: AttributePath) -> bool:
     return False
 
 
-def _validate_fields(settings: Settings) -> Mapping[str, Any]:
+def _validate_fields(settings: Settings, assignments: Sequence[Assignment]) -> Mapping[str, Any]:
     """Return the fields by name, after only their own validation. Those that need a model validator are omitted."""
     model, provenance = type(settings), settings.__provenance__
-    assignments = provenance.assignments
     values = build_input(model, merge(assignments), provenance.local, whole_keys_of(assignments)).values
     try:
         try:

@@ -315,3 +315,29 @@ def test_a_value_that_a_nested_model_converts_is_not_validated_again(tars_fleet)
     tars_fleet.join(App)
     tars_fleet.push("app", {"server": {"timeout": 30, "url": "a"}}, force=True)
     assert built == [timedelta(seconds=30)]
+
+
+@pytest.mark.parametrize(("key", "other", "default"), [("device", "cuda", "auto"), ("port", 1, None)])
+def test_pushing_a_default_that_the_class_resolves_is_applied(tars_fleet, key, other, default):
+    class App(Base):
+        device: str = "auto"
+        port: int | None = None
+
+        @model_validator(mode="after")
+        def resolve(self):
+            if self.device == "auto":
+                self.device = "cpu"
+            self.port = self.port or 8000
+            return self
+
+    live = tars_fleet.join(App)
+    tars_fleet.push("app", {key: other})
+    assert tars_fleet.push("app", {key: default}).summary == "1 of 1 worker applied it"
+    assert (live.current.device, live.current.port) == ("cpu", 8000)
+
+
+@pytest.mark.parametrize("model", [InInit, InProduction])
+def test_pushing_a_default_that_the_class_discards_is_not_applied(tars_fleet, model):
+    live = tars_fleet.join(model)
+    tars_fleet.push("app", {"stage": "production", "hosts": ["a", "b"]})
+    assert (live.current.hosts, live.status.hidden) == (["fixed"], ("hosts",))
