@@ -447,3 +447,25 @@ def test_a_generic_dataclass_keeps_its_other_fields_and_its_own_type_argument(fl
     fleet.push("app", {"url.spare": "B", "pause.spare": "2"})
     after = AppSettings()
     assert (after.url, after.pause) == (Box(before.url.content, "b/v1"), Box(before.pause.content, 2000))
+
+
+class Job(BaseModel):
+    timeout: int = 1
+    root: str = "data"
+    cache: str = "cache"
+
+    @model_validator(mode="after")
+    def convert(self):
+        self.timeout, self.cache = self.timeout * 1000, f"{self.root}/{self.cache}"
+        return self
+
+
+@pytest.mark.parametrize("validates_default", [True, False])
+@pytest.mark.parametrize("pushed", [{"timeout": 5}, {"root": "other"}])
+def test_an_after_validator_converts_a_pushed_value_once(tars_fleet, pushed, validates_default):
+    class App(Settings, service="app", validate_default=validates_default):
+        job: Job = Job()
+
+    live = tars_fleet.join(App)
+    tars_fleet.push("app", {f"job.{name}": value for name, value in pushed.items()})
+    assert live.current.job == Job(**pushed)
