@@ -1,4 +1,4 @@
-"""Workers inside the real tools that trace, compile or bundle a program: `.ci/run -e tools`.
+"""Workers inside the real tools that trace, compile or bundle a program: `.ci/run -e tools,bundle`.
 
 They use the installed package, never the checkout. `--installpkg WHEEL` tries another release.
 """
