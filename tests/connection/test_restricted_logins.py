@@ -130,8 +130,11 @@ def test_a_read_only_login_is_not_told_to_write_or_to_look_for_an_attacker(fleet
     with short_silence(), fleet.operator("guest") as guest:
         wait_for_denial(guest, TOPICS.trust, journal)
         assert any("this login may not restore" in problem for problem in guest.problems)
-    assert "may still lack some" in caplog.text
-    assert "write" not in caplog.text
+        # Not the log: with this backoff, the first repair looks repeated until the broker has denied it.
+        assert "write" not in str(guest.problems)
+    [warning] = [record.getMessage() for record in caplog.records if record.name == "tars_settings.repair"]
+    assert "may still lack some" in warning
+    assert "write" not in warning
 
 
 def test_a_worker_that_could_not_restore_a_topic_is_reported_before_it_is_lost(fleet, journal, early_rebroadcasts):

@@ -64,7 +64,7 @@ def react_at_once(live: Live[Any], reaction: Callable[[], object]) -> None:
     def notify_and_react() -> None:
         nonlocal seen
         notify()
-        if live.current != seen:
+        if live.is_running and live.current != seen:
             seen = live.current
             reaction()
 
