@@ -43,6 +43,19 @@ def has_two_values(fields, values):
     return any(len({values[name] for name in names if name in values}) > 1 for names in fields)
 
 
+def is_ambiguous(classes, name):
+    """Return whether a name is no field's own, and stands for different fields in different classes."""
+    own_names = {names[0] for fields in classes for names in fields if name in names}
+    return len(own_names) > 1 and name not in own_names
+
+
+def test_two_values_under_an_alias_and_a_name_of_its_alias_are_refused(tars_fleet, tmp_path):
+    workers = [join(tars_fleet, "new", [["rate", "gate", "level"]]), join(tars_fleet, "old", [["gate", "level"]])]
+    (tmp_path / "fleet.json").write_text(json.dumps({"_all": {"rate": 1, "level": 2}}))
+    assert "two names of one setting" in Person("ci", tmp_path).type("apply", tmp_path / "fleet.json", exit_code=1)
+    assert [worker.current.model_dump() for worker in workers] == [{"rate": 0}, {"gate": 0}]
+
+
 @pytest.mark.parametrize("seed", sample(range(120), every=8))
 def test_a_match_is_true_for_every_service(tars_fleet, tmp_path, seed):
     random, ci, file = Random(seed), Person("ci", tmp_path), tmp_path / "fleet.json"
@@ -62,7 +75,7 @@ def test_a_match_is_true_for_every_service(tars_fleet, tmp_path, seed):
         log = f"{classes} {values} {options}: from {before} to {held}\n{result.output}"
         if result.exit_code:
             assert held == before, log
-            assert len(values) > 1 or options, log
+            assert len(values) > 1 or options or is_ambiguous(classes, *values), log
             continue
         for fields, own in zip(classes, held, strict=True):
             assert not has_two_values(fields, values), log
