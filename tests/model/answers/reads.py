@@ -2,7 +2,7 @@
 
 import re
 
-from tests.model.answers.reasons import find_overrides, find_reasons, must_reject
+from tests.model.answers.reasons import find_overrides, find_reasons, is_local, must_reject
 from tests.model.answers.releases import RESTART_ONLY
 from tests.model.answers.values import MASK, canonical, matches, overlap, pushed_numbers
 
@@ -41,7 +41,9 @@ def check_explain(world, scope, key):
 
 def check_get(world, scope, key):
     output = world.surfaces.run("get", scope, key, "--reveal")
-    assert output.exit_code == 0, "get has failed"
+    running = world.running(scope)
+    is_local_everywhere = bool(running) and all(is_local(application, key) for application in running)
+    assert output.exit_code == 0 or (output.exit_code == 5 and is_local_everywhere), "get has failed"
     stated = output.data
     _check_source(world, scope, key, stated)
     _check_python_get(world, scope, key, stated)
