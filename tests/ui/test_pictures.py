@@ -41,6 +41,7 @@ def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPa
 
     phone = open_page(address, viewport={"width": 390, "height": 844}, color_scheme="dark", device_scale_factor=2)
     phone.get_by_label("vad_threshold", exact=True).fill("0.65")
+    expect(phone.get_by_role("form")).to_contain_text("would get the full change")
     phone.evaluate("scrollTo(0, 0)")
     phone.screenshot(path=pictures / "page-dark.png")
 
