@@ -12,6 +12,7 @@ from functools import cached_property
 from itertools import product
 from typing import NamedTuple
 
+from tars_settings.protocol.names import top_level_field
 from tars_settings.schema.aliases import find_field_names, find_names
 from tars_settings.schema.lookup import NameIndex, fold_name, index_names
 from tars_settings.schema.model import Schema
@@ -106,10 +107,12 @@ def _list_matches(readers: Sequence[Reader], name: str, key: str) -> set[_Match]
 
 
 def _is_variable(schema: Schema, name: str, keys: set[str]) -> bool:
+    """Return whether a name is the variable of one of the keys, or starts with that of its section, as `DB.host`."""
     fold = str if schema.env and schema.env.case_sensitive else str.lower
+    variable, dot, _ = name.partition(".")
     for key in keys:
-        for part in schema.find(key):
-            if fold(name) in map(fold, (part.variable, *part.variables)):
+        for part in schema.find(top_level_field(key) if dot else key):
+            if fold(variable) in map(fold, (part.variable, *part.variables)):
                 return True
     return False
 

@@ -35,6 +35,11 @@ CASES = {
         SettingsClass("Orders", (replace(DB, aliases=("db",)),), prefix="APP_"),
         SettingsClass("Reports", (DB,), prefix="APP_"),
     ),
+    "a section's alias that is another spelling of a neighbour's section": (
+        "DB.pool_size",
+        SettingsClass("Orders", (replace(DB, name="new_db", aliases=("new_db", "db")),), prefix="ORDERS_"),
+        SettingsClass("Reports", (DB,), prefix="REPORTS_"),
+    ),
     "a case-sensitive neighbour": (
         "ORDERS_DB__POOL_SIZE",
         SettingsClass("Orders", (DB,), prefix="ORDERS_"),
