@@ -116,7 +116,7 @@ def test_ten_times_the_models_take_at_most_twelve_times_the_calls(container) -> 
     assert count_calls_for_cameras(container, 300) <= 12 * count_calls_for_cameras(container, 30)
 
 
-def test_a_push_runs_the_validator_of_an_unrelated_nested_model_six_times(tars_fleet: InMemoryFleet) -> None:
+def test_a_push_runs_the_validator_of_an_unrelated_nested_model_four_times(tars_fleet: InMemoryFleet) -> None:
     runs = []
 
     class Http(BaseModel):
@@ -138,4 +138,4 @@ def test_a_push_runs_the_validator_of_an_unrelated_nested_model_six_times(tars_f
     tars_fleet.push("api", {"http.port": 81})
     runs.clear()
     assert tars_fleet.push("api", {"rate": 7}).applied
-    assert (live.current.rate, live.current.http.port, len(runs)) == (7, 81, 6)
+    assert (live.current.rate, live.current.http.port, len(runs)) == (7, 81, 4)
