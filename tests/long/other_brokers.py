@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from tars_settings import Fleet
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.live.live import Live
 from tests.long import broker_checks
@@ -21,7 +22,7 @@ from tests.long.broker_checks import (
     WildcardChecks,
 )
 from tests.support.brokers import Mosquitto
-from tests.support.large_reads import check_large_reads, is_broker_late
+from tests.support.large_reads import check_large_reads, invent_workers, is_broker_late
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
 from tests.support.port_ranges import free_port
 from tests.support.servers import refuse_mqtt_5
@@ -116,7 +117,8 @@ def test_a_broker_that_lost_everything_gets_it_back_from_a_worker(broker: Broker
     wait_until(has_value(0.6, computers.start_worker("cellar")))
 
 
-@pytest.mark.parametrize("broker", BROKERS.keys() - {"rabbitmq"}, indirect=True)
+# Not amqtt. It sends each new client the retained messages of other clients' filters, which can look like late ones.
+@pytest.mark.parametrize("broker", ["mosquitto", "mosquitto-mqtt-3", "nats"], indirect=True)
 def test_an_ordered_broker_is_not_taken_to_be_late(computers: Computers) -> None:
     computers.start_worker("kitchen")
     with computers.operate() as fleet:
@@ -160,7 +162,9 @@ def test_an_operator_sees_1500_workers_on_amqtt(computers: Computers) -> None:
     """There is only one read, because amqtt can drop a client that connects right after another has left."""
     with computers.operate() as fleet:
         config = fleet.config
-    check_large_reads(config, 1500, losses=[False])
+    invent_workers(config, 1500)
+    with Fleet(config) as fleet:
+        assert (len(fleet.workers()), fleet.problems) == (1500, ())
 
 
 # Several brokers

@@ -1,6 +1,5 @@
 """Fleets with more statuses than a default mosquitto queues."""
 
-from collections.abc import Sequence
 from contextlib import closing
 from secrets import token_bytes
 
@@ -44,10 +43,10 @@ def is_broker_late(fleet: Fleet) -> bool:
     return fleet.session.client.is_broker_late
 
 
-def check_large_reads(config: FleetConfig, count: int, losses: Sequence[bool] = (False, True, False)) -> None:
+def check_large_reads(config: FleetConfig, count: int) -> None:
     """Check that an ordered broker's reads raise no alarm, each after a loss of the trust document or without one."""
     invent_workers(config, count)
-    for is_trust_lost in losses:
+    for is_trust_lost in (False, True, False):
         if is_trust_lost:
             retain(config, {Topics(config.prefix).trust: b""})
         with Fleet(config) as fleet:
