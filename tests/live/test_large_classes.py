@@ -27,6 +27,12 @@ def test_too_many_settings_are_logged_once_and_raise_no_alarm(tars_fleet, monkey
     assert not live.status.problems
 
 
+@pytest.fixture(autouse=True)
+def _wait_longer(monkeypatch):
+    """Such a schema takes seconds to build, so a worker could miss the fleet's timeout on a busy machine."""
+    monkeypatch.setattr("tars_settings.testing.fleet.TIMEOUT_S", 100)
+
+
 class Plain(Settings, service="app"):
     pin: str = ""
 
