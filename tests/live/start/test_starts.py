@@ -25,7 +25,7 @@ from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.processes import run_as_ordinary_user
 from tests.support.runtimes import SetRuntime
-from tests.support.waiting import wait_until
+from tests.support.waiting import wait_for_worker, wait_until
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -269,6 +269,7 @@ def test_a_locked_replica_does_not_stop_a_worker(
     operator: Fleet, fleet: BrokerFleet, start_worker: Callable[..., WorkerProcess]
 ) -> None:
     worker = start_worker(SttSettings)
+    wait_for_worker(operator, "stt-worker")
     operator.push("stt-worker", {"vad_threshold": 0.6}, force=True)
     wait_until(fleet.replica().exists)
     lock = sqlite3.connect(fleet.replica(), isolation_level=None)
