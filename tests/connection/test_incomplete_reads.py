@@ -184,7 +184,7 @@ def test_an_export_fails_only_while_the_broker_is_down(fleet: BrokerFleet) -> No
     with fleet.operator() as operator:
         backup = operator.export()
         fleet.broker.stop()
-        wait_until(lambda: operator.disconnected_at)
+        wait_until(lambda: operator.session.client.state == "offline")
         with pytest.raises(BrokerError):
             operator.export()
         fleet.broker.start()

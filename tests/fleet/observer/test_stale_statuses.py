@@ -212,7 +212,7 @@ def test_the_operators_own_outage_does_not_make_workers_silent(tars_fleet: InMem
     with laptop.fleet(tars_fleet) as reader:
         laptop.is_connected = False
         tars_fleet.broker.crash()
-        wait_until(lambda: reader.disconnected_at)
+        wait_until(lambda: reader.session.client.state == "offline")
         laptop.wall_s = laptop.monotonic_s = 90
         assert is_online(reader)
         laptop.is_connected = True
