@@ -71,6 +71,11 @@ class CallState[S: Settings]:
         return not (is_queued or self.is_calling)
 
     @property
+    def has_failed(self) -> bool:
+        """Whether the last call that has ended has failed."""
+        return bool(self.last_call and self.last_call.failure)
+
+    @property
     def last_loaded(self) -> Settings | None:
         """Like `loaded`, but up to date from the very moment at which an async call ends."""
         # The callback's thread updates `loaded` only a moment after the call ends. Tasks that the call has woken run

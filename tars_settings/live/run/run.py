@@ -8,8 +8,9 @@ It has two parts:
 
 For each push, the worker's thread updates the binding, which replaces `Live.current` and wakes iterators and callbacks.
 
-A run keeps its parts for good, and a closed run never starts again: the handle gets a new one. So a close, a wait, an
-iterator or a callback that outlasts its run cannot affect the next.
+A run keeps its parts for good, and a closed run never starts again: the handle gets a new one. So a close, a wait or
+an iterator that outlasts its run cannot affect the next. Only a callback's call does, because it changes the
+application: the next run waits for it.
 """
 
 import asyncio
@@ -21,7 +22,7 @@ from pydantic import ValidationError
 
 from tars_settings.connection.client import Client
 from tars_settings.live.binding.binding import Binding, read_values
-from tars_settings.live.callbacks.callback import Callback, Subscription
+from tars_settings.live.callbacks.callback import Callback, LastingCallback, Subscription
 from tars_settings.live.callbacks.early_reads import forget_first_object
 from tars_settings.live.change import Change
 from tars_settings.live.cursor import Cursor
@@ -157,20 +158,31 @@ class Run[S: Settings]:
 
     def start_callbacks(
         self,
-        subscriptions: Iterable[Subscription[S]],
+        lasting_callbacks: Iterable[LastingCallback[S]],
         loop: asyncio.AbstractEventLoop | None,
         seen: S,
         first_values: Change[S] | None = None,
     ) -> list[Callback[S]]:
         """Call callbacks until this run ends, and at once if the settings differ from those in *seen*."""
+        callbacks = []
         with self._adding_callbacks():
-            return [self._start_callback(subscription, loop, seen, first_values) for subscription in subscriptions]
+            for lasting in lasting_callbacks:
+                callback = self.add_callback(lasting.subscription, loop, seen)
+                if lasting.latest:
+                    callback.succeed(lasting.latest)
+                if first_values:
+                    callback.offer_first_values(first_values)
+                lasting.latest = callback
+                self._start_callback(callback, seen)
+                callbacks.append(callback)
+        return callbacks
 
     def start_late_callback(self, subscription: Subscription[S], loop: asyncio.AbstractEventLoop | None) -> None:
         """Call a callback until this run ends, and at once for a change since the application's first read."""
         with self._adding_callbacks():
-            seen = self.binding.first_readable
-            self._start_callback(subscription, loop, self.current if seen is None else seen)
+            first = self.binding.first_readable
+            seen = self.current if first is None else first
+            self._start_callback(self.add_callback(subscription, loop, seen), seen)
 
     @contextmanager
     def _adding_callbacks(self) -> Iterator[None]:
@@ -181,19 +193,9 @@ class Run[S: Settings]:
         finally:
             self.release_status()
 
-    def _start_callback(
-        self,
-        subscription: Subscription[S],
-        loop: asyncio.AbstractEventLoop | None,
-        seen: S,
-        first_values: Change[S] | None = None,
-    ) -> Callback[S]:
-        callback = self.add_callback(subscription, loop, seen)
-        if first_values:
-            callback.offer_first_values(first_values)
+    def _start_callback(self, callback: Callback[S], seen: S) -> None:
         callback.announce_missed_change(seen)
         self.binding.start_thread(callback.start)
-        return callback
 
     def add_callback(
         self, subscription: Subscription[S], loop: asyncio.AbstractEventLoop | None, seen: S

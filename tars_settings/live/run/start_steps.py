@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, cast
 
 from tars_settings.errors import BrokerError, NotReady
 from tars_settings.live.binding.binding import Binding
-from tars_settings.live.callbacks.callback import Subscription
+from tars_settings.live.callbacks.callback import LastingCallback
 from tars_settings.live.callbacks.early_reads import is_forked_child, lacks_only_temporary_values, rebuild_first_object
 from tars_settings.live.change import Change
 from tars_settings.live.holders import Starter
@@ -117,7 +117,7 @@ def report_start(run: Run[Any]) -> None:
 
 def start_lasting_callbacks[S: Settings](
     run: Run[S],
-    subscriptions: Sequence[Subscription[S]],
+    lasting: Sequence[LastingCallback[S]],
     loop: asyncio.AbstractEventLoop | None,
     starter: Starter,
     before: BeforeStart[S],
@@ -137,10 +137,10 @@ def start_lasting_callbacks[S: Settings](
             _wait_for_fleet(run, starter)
         finally:
             # An exception during the wait, such as Ctrl-C, leaves the handle running, so its callbacks must start too.
-            _start_from_first_values(run, subscriptions, loop, read)
+            _start_from_first_values(run, lasting, loop, read)
         return
     # The callbacks come first, because a server may fork as soon as its wait ends.
-    run.start_callbacks(subscriptions, loop, run.current if read is None else read)
+    run.start_callbacks(lasting, loop, run.current if read is None else read)
     if starter.is_server:
         _wait_for_fleet(run, starter)
 
@@ -180,7 +180,7 @@ def _wait_for_fleet(run: Run[Any], starter: Starter) -> None:
 
 
 def _start_from_first_values[S: Settings](
-    run: Run[S], subscriptions: Sequence[Subscription[S]], loop: asyncio.AbstractEventLoop | None, read: S | None
+    run: Run[S], lasting: Sequence[LastingCallback[S]], loop: asyncio.AbstractEventLoop | None, read: S | None
 ) -> None:
     """Start callbacks after a server's wait, and wait briefly for their first calls.
 
@@ -189,7 +189,7 @@ def _start_from_first_values[S: Settings](
     """
     first = run.current
     change = None if read is None else Change(read, first)
-    callbacks = run.start_callbacks(subscriptions, loop, first, change)
+    callbacks = run.start_callbacks(lasting, loop, first, change)
     end_s = time.monotonic() + FIRST_CALLS_WAIT_S
     for callback in callbacks:
         callback.wait_for_first_values(end_s - time.monotonic())

@@ -1,0 +1,103 @@
+"""Closing a handle and starting it again never makes a value count as applied that its callback has not loaded."""
+
+import pytest
+
+from tars_settings import join
+from tars_settings.live.callbacks.callback import Callback
+from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
+from tests.support.waiting import wait_for_worker, wait_until
+from tests.support.worker_internals import count_threads_in, wait_for_rounds
+
+
+@pytest.fixture
+def live(fleet, set_runtime, slow_loads):
+    set_runtime(fleet.broker.url, callback_wait_s=0.01)
+    live = join(Stt)
+    yield live
+    live.close()
+
+
+@pytest.fixture
+def loading(operator, live):
+    """The push of the model `base`, which a lasting callback is loading."""
+    live.on_change(swap_model, "model")
+    live.start()
+    wait_for_worker(operator, "stt")
+    hold("base")
+    push = operator.push("stt", {"model": "base"})
+    wait_until(lambda: has_begun("base"))
+    return push
+
+
+def restart(operator, live):
+    live.close()
+    assert live.start().wait_until_ready(30)
+    wait_for_rounds(live, operator)
+
+
+def outcome(operator, live, push):
+    """Return the result of a push once no callback is running."""
+    wait_until(lambda: all(callback.is_idle for callback in live.require_run().binding.callbacks))
+    wait_until(lambda: not live.status.running)
+    wait_for_rounds(live, operator)
+    return operator.follow_push(push.scope, push.epoch)
+
+
+@pytest.mark.parametrize("restarts", [1, 2])
+@pytest.mark.parametrize("model", ["small", "tiny"])
+def test_a_queued_change_gets_its_call(operator, live, loading, model, restarts):
+    push = operator.push("stt", {"model": model})
+    for _ in range(restarts):
+        restart(operator, live)
+    assert operator.follow_push("stt", push.epoch).running
+    release("base")
+    assert outcome(operator, live, push).is_ok
+    assert loaded() == ["base", model]
+
+
+def test_a_running_call_stays_listed_and_is_not_repeated(operator, live, loading):
+    restart(operator, live)
+    assert operator.follow_push("stt", loading.epoch).running
+    release("base")
+    assert outcome(operator, live, loading).is_ok
+    assert loaded() == ["base"]
+
+
+def test_a_later_push_does_not_overtake_the_running_call(operator, live, loading):
+    restart(operator, live)
+    push = operator.push("stt", {"model": "small"})
+    assert push.running
+    release("base")
+    assert outcome(operator, live, push).is_ok
+    assert loaded() == ["base", "small"]
+
+
+@pytest.mark.parametrize("fails_before_the_close", [False, True])
+def test_a_failure_stays_until_a_call_succeeds(operator, live, loading, fails_before_the_close):
+    damage("base")
+    if not fails_before_the_close:
+        restart(operator, live)
+    release("base")
+    assert outcome(operator, live, loading).failed
+    restart(operator, live)
+    assert outcome(operator, live, loading).failed
+    assert "failed with OSError" in str(live.status.problems)
+
+    assert outcome(operator, live, operator.push("stt", {"model": "small"})).is_ok
+    restart(operator, live)
+    assert (loaded(), live.status.problems, live.status.failed) == (["small"], (), ())
+
+
+def test_a_function_that_is_registered_anew_waits_for_its_running_call(operator, live):
+    live.start().on_change(swap_model, "model")
+    wait_for_worker(operator, "stt")
+    hold("base")
+    operator.push("stt", {"model": "base"})
+    wait_until(lambda: has_begun("base"))
+    restart(operator, live)
+    live.on_change(swap_model, "model")
+    push = operator.push("stt", {"model": "small"})
+    wait_until(lambda: count_threads_in(Callback._call_in_turn) == 2, 10)
+    release("base")
+    assert outcome(operator, live, push).is_ok
+    assert loaded() == ["base", "small"]
