@@ -77,3 +77,25 @@ def test_advance_waits_for_a_status_that_a_callback_holds_back(tars_fleet, may_r
     tars_fleet.push("api", {"rate": 2}, for_s=60)
     tars_fleet.advance(61)
     assert "ZeroDivisionError" in str(tars_fleet.workers("api")[0].status.problems)
+
+
+@pytest.mark.parametrize("outcome", ["fails", "blocks"])
+def test_a_call_of_an_earlier_test_does_not_reach_the_next(may_return, outcome):
+    live, rates = join(Api), []
+
+    def load(change):
+        rates.append(change.new.rate)
+        if outcome == "fails" and change.new.rate != 3:
+            raise OSError
+        if change.new.rate == 2:
+            may_return.wait()
+
+    live.on_change(load)
+    with InMemoryFleet() as fleet, live:
+        fleet.push("api", {"rate": 2})
+        fleet.push("api", {"rate": 1})
+    with InMemoryFleet() as fleet, live:
+        fleet.settle()
+        assert not live.status.problems
+        fleet.push("api", {"rate": 3})
+        wait_until(lambda: 3 in rates, 10)

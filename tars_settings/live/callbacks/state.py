@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from pydantic_settings import BaseSettings
 
-from tars_settings.live.callbacks.async_calls import AsyncCall
+from tars_settings.live.callbacks.async_calls import AsyncCall, Obstacle
 from tars_settings.live.loading import LoadingRollouts
 from tars_settings.settings.model import Settings
 
@@ -29,6 +29,8 @@ class CallState[S: Settings]:
         """The settings of the last call that has ended, or else those that the callback began with."""
         self.loading = LoadingRollouts(is_triggered_by)
         self.last_call: FinishedCall | None = None
+        self.interruption: Obstacle | None = None
+        """Set if the end of the run has cut a call short."""
         self.problem: str | None = None
         """The problem that the worker reports for the callback."""
 

@@ -1,5 +1,10 @@
 """Closing a handle and starting it again never makes a value count as applied that its callback has not loaded."""
 
+import asyncio
+import os
+import signal
+from queue import Queue
+
 import pytest
 
 from tars_settings import join
@@ -101,3 +106,52 @@ def test_a_function_that_is_registered_anew_waits_for_its_running_call(operator,
     release("base")
     assert outcome(operator, live, push).is_ok
     assert loaded() == ["base", "small"]
+
+
+def test_a_coroutine_that_ended_with_its_loop_has_failed(operator, live):
+    began = []
+
+    async def load(change):
+        began.append(change.new.model)
+        await asyncio.Event().wait()
+
+    async def first_run():
+        async with live:
+            await asyncio.to_thread(wait_for_worker, operator, "stt")
+            return await asyncio.to_thread(operator.push, "stt", {"model": "base"})
+
+    async def second_run():
+        async with live:
+            assert await live.wait_until_ready_async(30)
+            return await asyncio.to_thread(outcome, operator, live, push), live.status.problems
+
+    live.on_change(load)
+    push = asyncio.run(first_run())
+    result, problems = asyncio.run(second_run())
+    assert (bool(result.failed), began) == (True, ["base"])
+    assert "did not complete" in str(problems)
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
+def test_a_child_of_a_callback_does_not_repeat_that_call(operator, live):
+    calls, children = [], Queue()
+
+    def start_child(change):
+        calls.append(change)
+        if len(calls) > 1:
+            return
+        live.close()
+        if (child := os.fork()) == 0:
+            try:
+                signal.alarm(20)
+                (callback,) = live.start().require_run().binding.callbacks
+                wait_until(lambda: callback.is_idle)
+            finally:
+                os._exit(len(calls))
+        children.put(child)
+
+    live.on_change(start_child)
+    live.start()
+    wait_for_worker(operator, "stt")
+    operator.push("stt", {"model": "base"})
+    assert os.waitstatus_to_exitcode(os.waitpid(children.get(timeout=30), 0)[1]) == 1
