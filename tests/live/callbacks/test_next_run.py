@@ -35,9 +35,11 @@ def loading(operator, live):
 
 
 def restart(operator, live):
+    """Close and start the handle, and return the first status that operators see of the new run."""
     live.close()
     assert live.start().wait_until_ready(30)
-    wait_for_rounds(live, operator)
+    wait_until(lambda: [it.status.run for it in operator.workers() if it.is_online] == [live.status.run])
+    return operator.workers()[0].status
 
 
 def outcome(operator, live, push):
@@ -45,6 +47,8 @@ def outcome(operator, live, push):
     wait_until(lambda: all(callback.is_idle for callback in live.require_run().binding.callbacks))
     wait_until(lambda: not live.status.running)
     wait_for_rounds(live, operator)
+    # After an exit in the middle of a call, operators give the successor a few seconds to begin its own.
+    wait_until(lambda: not operator.follow_push(push.scope, push.epoch).running)
     return operator.follow_push(push.scope, push.epoch)
 
 
@@ -53,16 +57,14 @@ def outcome(operator, live, push):
 def test_a_queued_change_gets_its_call(operator, live, loading, model, restarts):
     push = operator.push("stt", {"model": model})
     for _ in range(restarts):
-        restart(operator, live)
-    assert operator.follow_push("stt", push.epoch).running
+        assert restart(operator, live).running
     release("base")
     assert outcome(operator, live, push).is_ok
     assert loaded() == ["base", model]
 
 
 def test_a_running_call_stays_listed_and_is_not_repeated(operator, live, loading):
-    restart(operator, live)
-    assert operator.follow_push("stt", loading.epoch).running
+    assert restart(operator, live).running
     release("base")
     assert outcome(operator, live, loading).is_ok
     assert loaded() == ["base"]
