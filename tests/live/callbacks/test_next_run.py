@@ -157,3 +157,20 @@ def test_a_child_of_a_callback_does_not_repeat_that_call(operator, live):
     wait_for_worker(operator, "stt")
     operator.push("stt", {"model": "base"})
     assert os.waitstatus_to_exitcode(os.waitpid(children.get(timeout=30), 0)[1]) == 1
+
+
+def test_the_call_after_a_failure_gets_what_the_failed_call_has_not_loaded(operator, live):
+    changes = Queue()
+
+    def load(change):
+        changes.put((change.old.model, change.new.model))
+        swap_model(change)
+
+    live.on_change(load)
+    live.start()
+    wait_for_worker(operator, "stt")
+    damage("base")
+    assert outcome(operator, live, operator.push("stt", {"model": "base"})).failed
+    restart(operator, live)
+    operator.push("stt", {"beam": 2})
+    assert [changes.get(timeout=30), changes.get(timeout=30)] == [("tiny", "base"), ("tiny", "base")]
