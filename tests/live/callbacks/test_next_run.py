@@ -70,6 +70,11 @@ def test_a_running_call_stays_listed_and_is_not_repeated(operator, live, loading
     assert loaded() == ["base"]
 
 
+def test_the_first_status_does_not_wait_for_the_running_call(fleet, set_runtime, operator, live, loading):
+    set_runtime(fleet.broker.url, callback_wait_s=3600)
+    assert restart(operator, live).running
+
+
 def test_a_later_push_does_not_overtake_the_running_call(operator, live, loading):
     restart(operator, live)
     push = operator.push("stt", {"model": "small"})
