@@ -50,6 +50,16 @@ def check_expected(pushes: Journals, scope: str, expect_epoch: int | None) -> No
     )
 
 
+def check_not_outdated(pushes: Journals, scope: str, expect_epoch: int | None) -> None:
+    """Like `check_expected`, but before the catch-up with the broker, which may yet bring a later *expect_epoch*.
+
+    Call this before planning. The newer push may give the plan another reason to refuse, and a caller that retries
+    after a conflict would not expect that error.
+    """
+    if expect_epoch is not None and expect_epoch < pushes.last_epoch(scope):
+        check_expected(pushes, scope, expect_epoch)
+
+
 def check_seen(pushes: Journals, scope: str, push: Delta, seen_epoch: int | None) -> None:
     """Raise ConflictError if a push would change a value that a reader of *seen_epoch* may not have seen."""
     if seen_epoch is None:

@@ -231,3 +231,13 @@ def test_a_promotion_does_not_succeed_beside_a_concurrent_push(fleet, open_host,
     assert pushed.is_ok
     assert rollout.push.epoch == pushed.epoch + 1
     assert not rollout.is_ok
+
+
+def test_an_outdated_revision_is_a_conflict_although_the_push_would_also_end_a_temporary_value(fleet, tmp_path):
+    live, seen = fleet.join(AppSettings), fleet.last_epoch("app")
+    fleet.push("app", {"x": 9}, for_s=600)
+    with pytest.raises(ConflictError):
+        fleet.push("app", {"x": 1}, expect_epoch=seen)
+    output = Person("ann", tmp_path).type("push", "app", "x=1", "--expect-revision", seen, exit_code=1)
+    assert f"the latest revision of app is {fleet.last_epoch('app')}, not {seen}" in output
+    assert live.current.x == 9
