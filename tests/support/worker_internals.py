@@ -73,8 +73,8 @@ def record_states(monkeypatch: pytest.MonkeyPatch, record: Callable[[Any], None]
 
 def run_before_registration(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
     """Call *action* whenever a handle has read the settings that a callback begins with, but has not added it yet."""
-    add_callback = Run.add_callback
-    monkeypatch.setattr(Run, "add_callback", lambda *arguments: (action(), add_callback(*arguments))[1])
+    add_callback = Run._add_callback
+    monkeypatch.setattr(Run, "_add_callback", lambda *arguments: (action(), add_callback(*arguments))[1])
 
 
 def run_before_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:

@@ -22,7 +22,7 @@ from pydantic import ValidationError
 
 from tars_settings.connection.client import Client
 from tars_settings.live.binding.binding import Binding, read_values
-from tars_settings.live.callbacks.callback import Callback, LastingCallback, Subscription
+from tars_settings.live.callbacks.callback import Callback, Subscription
 from tars_settings.live.callbacks.early_reads import forget_first_object
 from tars_settings.live.change import Change
 from tars_settings.live.cursor import Cursor
@@ -49,11 +49,17 @@ _log = GuardedLogger()
 class Run[S: Settings]:
     """A binding and its worker, and the iterators, callbacks and waits that end with them.
 
-    *read_current* returns the handle's `current`.
+    *read_current* returns the handle's `current`. *predecessors* are the result of the last run's `list_unsettled`.
     """
 
     def __init__(
-        self, binding: Binding[S], worker: LocalWorker | None, read_current: Callable[[], S], *, is_fetched: bool
+        self,
+        binding: Binding[S],
+        worker: LocalWorker | None,
+        read_current: Callable[[], S],
+        predecessors: Iterable[Callback[S]],
+        *,
+        is_fetched: bool,
     ) -> None:
         self.binding = binding
         self.worker = worker
@@ -61,6 +67,9 @@ class Run[S: Settings]:
         """Whether the application has joined an object that `fetch` returned."""
         self._read_current = read_current
         self._has_waited = False
+        self._callbacks: list[Callback[S]] = []
+        self._predecessors = list(predecessors)
+        """The callbacks of earlier runs that no callback of this run has taken over from."""
 
     @property
     def current(self) -> S:
@@ -158,7 +167,7 @@ class Run[S: Settings]:
 
     def start_callbacks(
         self,
-        lasting_callbacks: Iterable[LastingCallback[S]],
+        subscriptions: Iterable[Subscription[S]],
         loop: asyncio.AbstractEventLoop | None,
         seen: S,
         first_values: Change[S] | None = None,
@@ -166,23 +175,29 @@ class Run[S: Settings]:
         """Call callbacks until this run ends, and at once if the settings differ from those in *seen*."""
         callbacks = []
         with self._adding_callbacks():
-            for lasting in lasting_callbacks:
-                callback = self.add_callback(lasting.subscription, loop, seen)
-                if lasting.latest:
-                    callback.succeed(lasting.latest)
+            for subscription in subscriptions:
+                callback = self._add_callback(subscription, loop, seen)
+                if predecessor := self._pop_predecessor(callback):
+                    callback.succeed(predecessor)
                 if first_values:
                     callback.offer_first_values(first_values)
-                lasting.latest = callback
-                self._start_callback(callback, seen)
+                callback.announce_missed_change(seen)
+                self.binding.start_thread(callback.start)
                 callbacks.append(callback)
         return callbacks
 
     def start_late_callback(self, subscription: Subscription[S], loop: asyncio.AbstractEventLoop | None) -> None:
         """Call a callback until this run ends, and at once for a change since the application's first read."""
-        with self._adding_callbacks():
-            first = self.binding.first_readable
-            seen = self.current if first is None else first
-            self._start_callback(self.add_callback(subscription, loop, seen), seen)
+        first = self.binding.first_readable
+        self.start_callbacks([subscription], loop, self.current if first is None else first)
+
+    def add_immediate_callback(
+        self, subscription: Subscription[S], loop: asyncio.AbstractEventLoop | None, seen: S
+    ) -> Callback[S]:
+        """Return a callback that the caller must start with a first load, which replaces an earlier run's outcome."""
+        callback = self._add_callback(subscription, loop, seen)
+        self._pop_predecessor(callback)
+        return callback
 
     @contextmanager
     def _adding_callbacks(self) -> Iterator[None]:
@@ -193,11 +208,7 @@ class Run[S: Settings]:
         finally:
             self.release_status()
 
-    def _start_callback(self, callback: Callback[S], seen: S) -> None:
-        callback.announce_missed_change(seen)
-        self.binding.start_thread(callback.start)
-
-    def add_callback(
+    def _add_callback(
         self, subscription: Subscription[S], loop: asyncio.AbstractEventLoop | None, seen: S
     ) -> Callback[S]:
         """Return a callback that the binding and the worker know of. The caller must start it."""
@@ -208,7 +219,22 @@ class Run[S: Settings]:
         if self.worker:
             self.worker.classes.triggered_calls.add(callback)
         binding.callbacks.append(callback)
+        self._callbacks.append(callback)
         return callback
+
+    def _pop_predecessor(self, callback: Callback[S]) -> Callback[S] | None:
+        predecessor = next(filter(callback.is_same, self._predecessors), None)
+        if predecessor:
+            self._predecessors.remove(predecessor)
+        return predecessor
+
+    def list_unsettled(self) -> list[Callback[S]]:
+        """Return the callbacks, also of earlier runs, that have a call for a later run to take over."""
+        return [callback for callback in (*self._predecessors, *self._callbacks) if callback.is_unsettled]
+
+    def forget_calls(self) -> None:
+        """Leave no call for a later run to wait for or take over. This run must be closed."""
+        self._predecessors, self._callbacks, self.binding.turns = [], [], {}
 
     def record_serving(self) -> None:
         """Record that a server has begun a request or task, which shows that the application's own startup is over."""

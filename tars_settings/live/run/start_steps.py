@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, cast
 
 from tars_settings.errors import BrokerError, NotReady
 from tars_settings.live.binding.binding import Binding
-from tars_settings.live.callbacks.callback import LastingCallback
+from tars_settings.live.callbacks.callback import Subscription
 from tars_settings.live.callbacks.early_reads import is_forked_child, lacks_only_temporary_values, rebuild_first_object
 from tars_settings.live.change import Change
 from tars_settings.live.holders import Starter
@@ -117,7 +117,7 @@ def report_start(run: Run[Any]) -> None:
 
 def start_lasting_callbacks[S: Settings](
     run: Run[S],
-    lasting: Sequence[LastingCallback[S]],
+    lasting: Sequence[Subscription[S]],
     loop: asyncio.AbstractEventLoop | None,
     starter: Starter,
     before: BeforeStart[S],
@@ -180,7 +180,7 @@ def _wait_for_fleet(run: Run[Any], starter: Starter) -> None:
 
 
 def _start_from_first_values[S: Settings](
-    run: Run[S], lasting: Sequence[LastingCallback[S]], loop: asyncio.AbstractEventLoop | None, read: S | None
+    run: Run[S], lasting: Sequence[Subscription[S]], loop: asyncio.AbstractEventLoop | None, read: S | None
 ) -> None:
     """Start callbacks after a server's wait, and wait briefly for their first calls.
 

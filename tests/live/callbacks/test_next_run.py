@@ -9,7 +9,7 @@ import pytest
 
 from tars_settings import join
 from tars_settings.live.callbacks.callback import Callback
-from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, swap_model
+from tests.support.slow_loads import Stt, damage, has_begun, hold, loaded, release, repair, swap_model
 from tests.support.waiting import wait_for_worker, wait_until
 from tests.support.worker_internals import count_threads_in, wait_for_rounds
 
@@ -100,14 +100,14 @@ def test_a_failure_stays_until_a_call_succeeds(operator, live, loading, fails_be
     assert (loaded(), live.status.problems, live.status.failed) == (["small"], (), ())
 
 
-def test_a_function_that_is_registered_anew_waits_for_its_running_call(operator, live):
+def test_a_function_that_is_registered_for_other_keys_waits_for_its_running_call(operator, live):
     live.start().on_change(swap_model, "model")
     wait_for_worker(operator, "stt")
     hold("base")
     operator.push("stt", {"model": "base"})
     wait_until(lambda: has_begun("base"))
     restart(operator, live)
-    live.on_change(swap_model, "model")
+    live.on_change(swap_model, "model", "beam")
     push = operator.push("stt", {"model": "small"})
     wait_until(lambda: count_threads_in(Callback._call_in_turn) == 2, 10)
     release("base")
@@ -179,3 +179,84 @@ def test_the_call_after_a_failure_gets_what_the_failed_call_has_not_loaded(opera
     restart(operator, live)
     operator.push("stt", {"beam": 2})
     assert [changes.get(timeout=30), changes.get(timeout=30)] == [("tiny", "base"), ("tiny", "base")]
+
+
+class Loader:
+    def swap(self, change):
+        swap_model(change)
+
+
+@pytest.mark.parametrize("restarts", [1, 2])
+@pytest.mark.parametrize("is_first_immediate", [False, True])
+def test_a_function_that_is_registered_anew_keeps_the_failure_of_its_call(operator, live, is_first_immediate, restarts):
+    loader = Loader()
+    live.start().on_change(loader.swap, "model", immediate=is_first_immediate)
+    wait_for_worker(operator, "stt")
+    hold("base")
+    damage("base")
+    push = operator.push("stt", {"model": "base"})
+    wait_until(lambda: has_begun("base"))
+    for _ in range(restarts):
+        restart(operator, live)
+    live.on_change(loader.swap, "model")
+    release("base")
+    assert outcome(operator, live, push).failed
+    assert "failed with OSError" in str(live.status.problems)
+    assert "base" not in loaded()
+
+
+def test_a_function_that_is_registered_anew_gets_its_queued_change(operator, live):
+    live.start().on_change(swap_model, "model")
+    wait_for_worker(operator, "stt")
+    hold("base")
+    operator.push("stt", {"model": "base"})
+    wait_until(lambda: has_begun("base"))
+    push = operator.push("stt", {"model": "small"})
+    restart(operator, live)
+    live.on_change(swap_model, "model")
+    release("base")
+    assert outcome(operator, live, push).is_ok
+    assert loaded() == ["base", "small"]
+
+
+@pytest.fixture
+def failed(operator, live):
+    """The push of the model `base`, on which a late callback has failed. The handle has restarted since."""
+    live.start().on_change(swap_model, "model")
+    wait_for_worker(operator, "stt")
+    damage("base")
+    push = operator.push("stt", {"model": "base"})
+    assert outcome(operator, live, push).failed
+    restart(operator, live)
+    return push
+
+
+@pytest.mark.parametrize("subscription", [(Loader().swap, "model"), (swap_model, "beam")], ids=["function", "keys"])
+def test_another_callback_does_not_inherit_a_failure(operator, live, failed, subscription):
+    live.on_change(*subscription)
+    assert not outcome(operator, live, failed).failed
+    assert live.status.problems == ()
+
+
+def test_a_first_load_that_succeeds_ends_the_failure_of_an_earlier_run(operator, live, failed):
+    repair("base")
+    live.on_change(swap_model, "model", immediate=True)
+    restart(operator, live)
+    live.on_change(swap_model, "model")
+    assert outcome(operator, live, failed).is_ok
+    assert (loaded(), live.status.problems) == (["base"], ())
+
+
+def test_the_call_after_a_failed_first_load_of_an_earlier_run_loads_everything(operator, live, failed):
+    changes = []
+
+    def load(change):
+        changes.append((change.old.model, change.new.model))
+        swap_model(change)
+
+    with pytest.raises(OSError, match="base"):
+        live.on_change(load, immediate=True)
+    restart(operator, live)
+    live.on_change(load)
+    assert outcome(operator, live, operator.push("stt", {"model": "small"})).is_ok
+    assert changes == [("base", "base"), ("small", "small")]
