@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from queue import Queue
 
 import pytest
@@ -113,6 +114,24 @@ def test_a_function_that_is_registered_for_other_keys_waits_for_its_running_call
     release("base")
     assert outcome(operator, live, push).is_ok
     assert loaded() == ["base", "small"]
+
+
+def test_a_first_load_that_is_stuck_behind_the_running_call_is_a_problem(operator, live, monkeypatch):
+    live.start().on_change(swap_model, "model")
+    wait_for_worker(operator, "stt")
+    hold("base")
+    operator.push("stt", {"model": "base"})
+    wait_until(lambda: has_begun("base"))
+    restart(operator, live)
+    monkeypatch.setattr("tars_settings.live.callbacks.callback.MAX_CALL_S", 0.01)
+    with ThreadPoolExecutor() as pool:
+        registration = pool.submit(live.on_change, swap_model, "model", immediate=True)
+        try:
+            wait_until(lambda: "waiting for its previous call" in str(operator.workers()[0].status.problems), 10)
+        finally:
+            release("base")
+        registration.result()
+    assert (loaded(), live.status.problems) == (["base", "base"], ())
 
 
 def test_a_coroutine_that_ended_with_its_loop_has_failed(operator, live):
