@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from tars_settings import Settings
+from tars_settings.live.callbacks.callback import Callback
 from tars_settings.live.cursor import Cursor
 from tests.support.waiting import wait_until
 
@@ -84,6 +85,11 @@ class Loader:
         self.loaded = self._given = self._select(settings)
         self._live.on_change(self, *self._arguments)
 
+    def register_again(self):
+        """Register the callback with the next run of its handle. The application keeps what it has loaded."""
+        self._live.on_change(self, *self._arguments)
+        wait_until(lambda: self.running or awaits_change(self))
+
     def end_call(self, *, raises):
         """End the running call, and block until the library has seen its outcome."""
         call = self.running
@@ -91,8 +97,7 @@ class Loader:
         call.may_end.set()
         if call.thread is self._first_thread:
             call.thread.join()
-        else:
-            wait_until(lambda: self.calls[-1] is not call or awaits_change(call.thread))
+        wait_until(lambda: self.calls[-1] is not call or awaits_change(self))
 
     def wait_for_due_call(self):
         """Block until a call is running, unless the last one was given the current values."""
@@ -112,10 +117,15 @@ class Loader:
         return {key: getattr(settings, key) for key in self.keys}
 
 
-def awaits_change(thread):
-    """Return whether a callback's thread is between calls. The worker's status must not be the test's evidence."""
-    frames = traceback.walk_stack(sys._current_frames()[thread.ident])
-    return any(frame.f_code is Cursor.wait_for_next.__code__ for frame, _ in frames)
+def awaits_change(function):
+    """Return whether a running handle's callback is between calls. The worker's status must not be the evidence."""
+    for innermost in sys._current_frames().values():
+        frames = {frame.f_code: frame for frame, _ in traceback.walk_stack(innermost)}
+        if Cursor.wait_for_next.__code__ in frames and Callback._run.__code__ in frames:
+            callback = frames[Callback._run.__code__].f_locals["self"]
+            if callback._function == function and not callback.binding.is_closed:
+                return True
+    return False
 
 
 @dataclass
@@ -143,6 +153,14 @@ class Host:
         self.loaders = {name: Loader(name, keys, self.live) for name, keys in self.callbacks.items()}
         for loader in self.loaders.values():
             loader.start()
+
+    def reopen(self, fleet):
+        """Close and start the handle within the process, and add the same callbacks again. Their calls go on."""
+        self.live.close()
+        self.first_settings = self.live.start().current
+        fleet.settle()
+        for loader in self.loaders.values():
+            loader.register_again()
 
     def add_late_callback(self):
         """Add a callback for a model that the application has loaded at its start, unless there is one."""

@@ -49,6 +49,10 @@ def _running_calls(history):
     return [loader.running for _, loader in history.list_running()]
 
 
+def _runs(history):
+    return [host.live.require_run() for host in history.hosts.values()]
+
+
 class History:
     def __init__(self, fleet, excused):
         self.fleet = fleet
@@ -117,8 +121,16 @@ class History:
     @operation(_running_calls)
     def restart(self, instance):
         host = self.hosts[instance]
+        self._begin_run(host, host.start)
+
+    @operation(_runs)
+    def reopen(self, instance):
+        host = self.hosts[instance]
+        self._begin_run(host, host.reopen)
+
+    def _begin_run(self, host, start):
         interrupted = {(host.name, loader.name) for loader in host.loaders.values() if loader.running}
-        host.start(self.fleet)
+        start(self.fleet)
         for push in self.pushes.values():
             push.interrupted |= interrupted
             push.record_start(host)

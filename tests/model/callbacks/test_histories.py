@@ -22,6 +22,7 @@ WEIGHTS = {
     "end_call": 10,
     "end_all_calls": 6,
     "restart": 2,
+    "reopen": 3,
     "add_late_callback": 3,
     "type_push": 1,
 }
@@ -39,7 +40,7 @@ def choose_step(random, history):
         return name, host.instance, loader.name, random.choice(["returns", "raises"])
     if name == "end_all_calls" and running:
         return name, failing
-    if name in ("restart", "add_late_callback"):
+    if name in ("restart", "reopen", "add_late_callback"):
         return name, random.choice(list(history.hosts))
     if name == "type_push":
         return name, random.choice(SCOPES), random.choice(KEYS), random.choice(VALUES), failing
