@@ -54,9 +54,10 @@ def test_a_push_validates_the_unchanged_settings_again(tars_fleet, live, file):
 
 
 def test_a_forced_push_does_not_apply_the_result_of_an_earlier_preflight_validation(tars_fleet, live, file):
-    tars_fleet.push("app", {"rate": 2})
+    # An outdated revision would be refused before validation.
+    future_epoch = tars_fleet.push("app", {"rate": 2}).epoch + 1
     with pytest.raises(ConflictError):
-        tars_fleet.push("app", {"greeting": str(file)}, expect_epoch=0)
+        tars_fleet.push("app", {"greeting": str(file)}, expect_epoch=future_epoch)
     assert "old" in texts_read, "the worker must have validated the abandoned push"
     file.write_text("new")
     assert tars_fleet.push("app", {"greeting": str(file)}, force=True).is_ok
