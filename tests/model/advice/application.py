@@ -1,7 +1,6 @@
 """Workers that load a model as the guide shows. A bad model fails every load, also after a restart."""
 
 import os
-import threading
 from unittest.mock import patch
 
 from pydantic import field_validator
@@ -52,10 +51,8 @@ class Worker:
         self._groups = groups
         self._has_fallback = has_fallback
         self._live = None
-        self._thread = None
 
     def load_model(self, change):
-        self._thread = threading.current_thread()
         self.last_tried = change.new.model
         if is_bad(change.new.model):
             if self.model is None and self._has_fallback:
@@ -83,7 +80,7 @@ class Worker:
         """Block until the worker has tried its current model, and the library has seen the outcome."""
         if self._live:
             wait_until(lambda: self.last_tried == self._live.current.model)
-            wait_until(lambda: self._thread is threading.current_thread() or awaits_change(self._thread))
+            wait_until(lambda: awaits_change(self.load_model))
 
     def fetch_values(self):
         """Return the values that the pushes give this worker, even if it is down or rejects them."""
