@@ -79,7 +79,9 @@ def test_a_repeated_revocation_keeps_the_same_values_and_names_none(fleet, ann):
 
 
 def test_a_corrected_date_names_the_value_that_is_already_kept(fleet, ann):
-    ann.type("history")
+    # Midnight may have passed since the tests were collected.
+    with clock_on(DAY_OF_THEFT):
+        ann.type("history")
     next_day = DAY_OF_THEFT + timedelta(1)
     with clock_on(next_day):
         interrupt_before_the_key_goes(ann, "keys", "revoke", "ops-1", "--since", next_day)
