@@ -58,3 +58,16 @@ def test_no_command_shows_a_value_that_a_class_reads_as_a_secret(
     for name in (key, *fields):
         assert "hush" not in ann.run("get", "app", name).output
         assert "hush" not in ann.run("explain", "app", name).output
+
+
+def test_a_secret_in_all_is_masked_under_the_name_that_another_service_has_for_it(tars_fleet, tmp_path):
+    class Web(Settings, service="web"):
+        word: str = Field("", validation_alias=AliasChoices("word", "spell"))
+
+    secretive, web = tars_fleet.join(Secretive), tars_fleet.join(Web)
+    tars_fleet.push("_all", {"spell": "hush"}, force=True)
+    assert secretive.current.magic.get_secret_value() == web.current.word == "hush"
+    for command in ("list _all", "list _all --json", "get _all word", "list web", "get web word"):
+        output = Person("ann", tmp_path).run(*command.split()).output
+        assert "hush" not in output
+        assert "**********" in output
