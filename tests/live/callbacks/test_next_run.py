@@ -35,6 +35,16 @@ def loading(operator, live):
     return push
 
 
+@pytest.fixture
+def loading_late(operator, live):
+    """Let a callback that was added after the start load the model `base`."""
+    live.start().on_change(swap_model, "model")
+    wait_for_worker(operator, "stt")
+    hold("base")
+    operator.push("stt", {"model": "base"})
+    wait_until(lambda: has_begun("base"))
+
+
 def restart(operator, live):
     """Close and start the handle, and return the first status that operators see of the new run."""
     live.close()
@@ -101,12 +111,8 @@ def test_a_failure_stays_until_a_call_succeeds(operator, live, loading, fails_be
     assert (loaded(), live.status.problems, live.status.failed) == (["small"], (), ())
 
 
+@pytest.mark.usefixtures("loading_late")
 def test_a_function_that_is_registered_for_other_keys_waits_for_its_running_call(operator, live):
-    live.start().on_change(swap_model, "model")
-    wait_for_worker(operator, "stt")
-    hold("base")
-    operator.push("stt", {"model": "base"})
-    wait_until(lambda: has_begun("base"))
     restart(operator, live)
     live.on_change(swap_model, "model", "beam")
     push = operator.push("stt", {"model": "small"})
@@ -116,12 +122,8 @@ def test_a_function_that_is_registered_for_other_keys_waits_for_its_running_call
     assert loaded() == ["base", "small"]
 
 
+@pytest.mark.usefixtures("loading_late")
 def test_a_first_load_that_is_stuck_behind_the_running_call_is_a_problem(operator, live, monkeypatch):
-    live.start().on_change(swap_model, "model")
-    wait_for_worker(operator, "stt")
-    hold("base")
-    operator.push("stt", {"model": "base"})
-    wait_until(lambda: has_begun("base"))
     restart(operator, live)
     monkeypatch.setattr("tars_settings.live.callbacks.callback.MAX_CALL_S", 0.01)
     with ThreadPoolExecutor() as pool:
@@ -224,12 +226,8 @@ def test_a_function_that_is_registered_anew_keeps_the_failure_of_its_call(operat
     assert "base" not in loaded()
 
 
+@pytest.mark.usefixtures("loading_late")
 def test_a_function_that_is_registered_anew_gets_its_queued_change(operator, live):
-    live.start().on_change(swap_model, "model")
-    wait_for_worker(operator, "stt")
-    hold("base")
-    operator.push("stt", {"model": "base"})
-    wait_until(lambda: has_begun("base"))
     push = operator.push("stt", {"model": "small"})
     restart(operator, live)
     live.on_change(swap_model, "model")
