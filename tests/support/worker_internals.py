@@ -11,7 +11,7 @@ from weakref import WeakSet
 
 import pytest
 
-from tars_settings import Fleet, Live
+from tars_settings import Fleet, Live, Status
 from tars_settings.connection.fork import clients
 from tars_settings.live.binding.binding import Binding
 from tars_settings.live.reports import query_responder
@@ -87,6 +87,23 @@ def run_during_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[],
     """Call *action* whenever an update has replaced `current`, in the handles that start from now on."""
     replace_current = Live._replace_current
     monkeypatch.setattr(Live, "_replace_current", lambda *arguments: (replace_current(*arguments), action()))
+
+
+def run_after_publication(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    """Call *action* whenever an update has woken the application, but has not ended, as a slow log handler would."""
+    monkeypatch.setattr("tars_settings.live.binding.binding.log_changes", lambda *_: action())
+
+
+def run_before_next_status(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    """Call *action* once, when a worker has checked its callbacks and is about to build its status."""
+    build = LocalWorker.status
+
+    def act_and_build(worker: LocalWorker) -> Status:
+        monkeypatch.setattr(LocalWorker, "status", build)
+        action()
+        return build(worker)
+
+    monkeypatch.setattr(LocalWorker, "status", act_and_build)
 
 
 def hold_after_waking(monkeypatch: pytest.MonkeyPatch, live: Live[Any], until: Callable[[], object]) -> None:

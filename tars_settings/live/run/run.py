@@ -251,7 +251,7 @@ class Run[S: Settings]:
     def reload(self) -> None:
         """Re-read the local values in this thread. If they are invalid, keep the previous ones and report a problem."""
         self._reload_binding()
-        # The reload may have set or cleared a problem, so have the worker publish its status.
+        # The worker may have held its status back for the reload, or have a problem to report or to clear.
         self.wake()
 
     def _reload_binding(self) -> None:
@@ -262,16 +262,18 @@ class Run[S: Settings]:
             if binding.is_closed or old is None:
                 return
             try:
-                # Leave a new push to the worker's thread, or it would not wait for the callbacks that it triggers.
-                binding.reload(binding.values if self.worker else read_values(binding, None, old))
+                if self.worker:
+                    # Leave a new push to the worker's thread, or it would not wait for the callbacks that it triggers.
+                    with self.worker.classes.triggered_calls.track_reload(binding, old):
+                        binding.reload(binding.values)
+                else:
+                    binding.reload(read_values(binding, None, old))
             except Exception as error:  # The application's validators can raise any type of exception.
                 problem = (
                     f"keeping the previous values, because the new ones are invalid: {_format_on_one_line(error)}. "
                     "Correct them, and reload or restart the worker"
                 )
                 _log.warning("local settings of %s: %s", binding.model.__name__, problem)
-            if self.worker and binding.resolution:
-                self.worker.classes.triggered_calls.add_reload(binding, old, binding.resolution)
             binding.set_problem("local settings", problem)
 
 

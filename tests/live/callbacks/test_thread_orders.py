@@ -10,7 +10,15 @@ from pydantic import model_validator
 from tars_settings import Settings, join
 from tars_settings.live.joined_classes import update_binding
 from tests.support.waiting import wait_for_worker, wait_until
-from tests.support.worker_internals import count_threads_in, reload_and_wait, run_before_registration, wait_for_rounds
+from tests.support.worker_internals import (
+    count_threads_in,
+    reload_and_wait,
+    run_after_publication,
+    run_before_next_status,
+    run_before_registration,
+    wait_for_rounds,
+    wake,
+)
 
 FOREVER_S = 3600
 
@@ -138,6 +146,33 @@ def test_a_push_that_shares_a_failed_call_with_a_reload_fails(fleet, operator, s
         first_call.opened.set()
         wait_until(lambda: operator.follow_push("api", epoch).failed)
         assert not operator.follow_push("api", epoch).running
+
+
+@pytest.mark.parametrize("order", ["status during reload", "reload during status"])
+def test_a_push_that_a_reload_makes_valid_is_not_applied_before_its_call_ends(operator, tmp_path, monkeypatch, order):
+    def require_size(settings):
+        if settings.rate == 0 and settings.size == 1:
+            raise ValueError("the size is too small")
+
+    call, reload = Gate(), Gate()
+    with join(validated_by(require_size)) as live:
+        live.on_change(lambda change: call.hold() or divide(change))
+        wait_for_worker(operator, "api")
+        epoch = operator.push("api", {"rate": 0}, force=True).epoch
+        (tmp_path / "api.env").write_text("SIZE=5")
+        if order == "status during reload":
+            run_after_publication(monkeypatch, reload.hold)
+            live.reload()
+        else:
+            run_before_next_status(monkeypatch, lambda: reload_and_wait(live))
+            wake(live)
+        call.wait_until_reached()
+        wait_for_rounds(live, operator)
+        is_ok = operator.follow_push("api", epoch).is_ok
+        reload.opened.set()
+        call.opened.set()
+        assert not is_ok
+        wait_until(lambda: operator.follow_push("api", epoch).failed)
 
 
 def test_a_failure_is_reported_while_a_reload_hangs(fleet, operator, set_runtime):

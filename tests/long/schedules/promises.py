@@ -25,7 +25,6 @@ class AcceptedRace(Enum):
 
 AVOIDED_RACES = (
     "a closed run's slow validator overwrites a push to the next run",
-    "a push that only a reload makes valid counts as applied, although its callback fails",
     "the application's assignment to the joined object is lost during a push",
     "during a push, `explain` in another thread attributes the new value to the application",
     "threads queue to open a `Fleet` while the broker is silent",
