@@ -20,6 +20,10 @@ class Brokers(BaseManager):
 class ServedMosquitto(Mosquitto):
     """A broker on Linux. Only its methods can be called from another process."""
 
+    def __dir__(self) -> list[str]:
+        # The manager reads every attribute to find the methods, and `pid` fails until the broker has started.
+        return [name for name in super().__dir__() if not isinstance(getattr(Mosquitto, name, None), property)]
+
     def read(self, name: str) -> Any:
         """Return a property."""
         value = getattr(self, name)
