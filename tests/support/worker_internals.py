@@ -15,6 +15,7 @@ from tars_settings import Fleet, Live, Status
 from tars_settings.connection.fork import clients
 from tars_settings.live.binding.binding import Binding
 from tars_settings.live.reports import query_responder
+from tars_settings.live.reports.status_publisher import StatusPublisher
 from tars_settings.live.run.run import Run
 from tars_settings.live.start import fetch_handover
 from tars_settings.live.work import shared_counts
@@ -104,6 +105,18 @@ def run_before_next_status(monkeypatch: pytest.MonkeyPatch, action: Callable[[],
         return build(worker)
 
     monkeypatch.setattr(LocalWorker, "status", act_and_build)
+
+
+def record_statuses(monkeypatch: pytest.MonkeyPatch) -> list[Status]:
+    """Return a list that gets every status that workers publish from now on, also one that is replaced at once."""
+    statuses, to_message = [], StatusPublisher.to_message
+
+    def record_and_convert(publisher: StatusPublisher, status: Status, **options: Any) -> Any:
+        statuses.append(status)
+        return to_message(publisher, status, **options)
+
+    monkeypatch.setattr(StatusPublisher, "to_message", record_and_convert)
+    return statuses
 
 
 def hold_after_waking(monkeypatch: pytest.MonkeyPatch, live: Live[Any], until: Callable[[], object]) -> None:

@@ -29,6 +29,8 @@ class CallState[S: Settings]:
         """The settings of the last call that has ended, or else those that the callback began with."""
         self.loading = LoadingRollouts(is_triggered_by)
         self.last_call: FinishedCall | None = None
+        self.ended_calls = 0
+        """How many calls have ended with an outcome. It grows after `last_call` is set."""
         self.interruption: Obstacle | None = None
         """Set if the end of the run has cut a call short."""
         self.problem: str | None = None

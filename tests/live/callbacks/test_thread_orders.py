@@ -12,6 +12,7 @@ from tars_settings.live.joined_classes import update_binding
 from tests.support.waiting import wait_for_worker, wait_until
 from tests.support.worker_internals import (
     count_threads_in,
+    record_statuses,
     reload_and_wait,
     run_after_publication,
     run_before_next_status,
@@ -160,6 +161,7 @@ def test_a_push_that_a_reload_makes_valid_is_not_applied_before_its_call_ends(op
         wait_for_worker(operator, "api")
         epoch = operator.push("api", {"rate": 0}, force=True).epoch
         (tmp_path / "api.env").write_text("SIZE=5")
+        statuses = record_statuses(monkeypatch)
         if order == "status during reload":
             run_after_publication(monkeypatch, reload.hold)
             live.reload()
@@ -168,11 +170,11 @@ def test_a_push_that_a_reload_makes_valid_is_not_applied_before_its_call_ends(op
             wake(live)
         call.wait_until_reached()
         wait_for_rounds(live, operator)
-        is_ok = operator.follow_push("api", epoch).is_ok
         reload.opened.set()
         call.opened.set()
-        assert not is_ok
         wait_until(lambda: operator.follow_push("api", epoch).failed)
+        assert statuses
+        assert all(status.refused or status.running or status.failed for status in statuses)
 
 
 def test_a_failure_is_reported_while_a_reload_hangs(fleet, operator, set_runtime):
