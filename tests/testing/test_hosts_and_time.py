@@ -4,12 +4,16 @@ import os
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from threading import Event
 from unittest.mock import patch
 
 import pytest
 
 from tars_settings import ConfigurationError, Fleet, PushError, Settings, fetch
+from tars_settings.fleet.roll_call import RollCall
 from tars_settings.testing import InMemoryFleet
+from tests.support.waiting import wait_until
+from tests.support.worker_internals import count_threads_in
 
 
 class App(Settings, service="app"):
@@ -119,6 +123,21 @@ def test_state_is_in_the_temporary_directory_and_not_synced(tmp_path: Path, monk
         assert list(tmp_path.rglob("replica.db"))
     assert not fsync.called
     assert not list(tmp_path.iterdir())
+
+
+def test_closing_waits_for_the_roll_call_that_may_write_to_the_state_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    has_begun, has_ended = Event(), Event()
+
+    def check_until_awaited() -> None:
+        has_begun.set()
+        wait_until(lambda: count_threads_in(RollCall.wait_until_stopped))
+        has_ended.set()
+
+    with InMemoryFleet() as fleet:
+        monkeypatch.setattr(fleet.session.roll_call, "check_suspects", check_until_awaited)
+        fleet.session.roll_call.start()
+        assert has_begun.wait(60)
+    assert has_ended.is_set()
 
 
 def test_invalid_arguments_are_rejected(fleet: InMemoryFleet) -> None:
