@@ -1,5 +1,6 @@
 """The ways in which the CLI and the web UI make a `Fleet` read or wait less than it does for a script."""
 
+import threading
 from copy import copy
 
 from tars_settings.fleet.fleet import Fleet
@@ -40,4 +41,11 @@ def without_callback_wait(fleet: Fleet) -> Fleet:
     """Return a `Fleet` on the same connection whose pushes return once workers have acknowledged them."""
     view = copy(fleet)
     view.awaits_callbacks = False
+    return view
+
+
+def interruptible(fleet: Fleet, interrupted: threading.Event) -> Fleet:
+    """Return a `Fleet` on the same connection whose rollouts raise KeyboardInterrupt once *interrupted* is set."""
+    view = copy(fleet)
+    view.interrupted = interrupted
     return view
