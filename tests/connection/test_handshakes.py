@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from tars_settings.connection import mqtt, servers
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.servers import CertificateError, TransientError
@@ -22,13 +21,6 @@ from tests.support.port_ranges import free_port
 from tests.support.servers import packet, read_packet, serve
 
 Handle = Callable[[socket.socket], None]
-
-
-@pytest.fixture(autouse=True)
-def no_earlier_connections(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(servers, "_failed_s", {})
-    monkeypatch.setattr(mqtt, "_mqtt_3_brokers", set())
-    monkeypatch.setattr(mqtt, "_mqtt_5_brokers", set())
 
 
 def open_session(url: str, timeout_s: float = 4, patience_s: float = 60) -> None:

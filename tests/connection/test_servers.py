@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from tars_settings import Fleet, Settings, fetch, join
-from tars_settings.connection import servers
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.backoff import Backoff, Failure
 from tars_settings.connection.mqtt import Connection
@@ -40,11 +39,6 @@ Records = dict[str, list[tuple[str, int]]]
 
 class ApiSettings(Settings, service="api"):
     limit: int = 1
-
-
-@pytest.fixture(autouse=True)
-def no_earlier_failures(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(servers, "_failed_s", {})
 
 
 @pytest.fixture
